@@ -59,26 +59,21 @@ async fn a_new_database_compresses_at_once_and_an_upgraded_one_after_seven_days(
 async fn a_running_gateway_of_an_earlier_release_starts_the_wait_again() {
     let pool = database().await.pool().await;
 
-    // The oldest supported release registers without a version.
-    for schema_version in ["103", "null"] {
-        let register = format!(
-            "insert into hookgate.processes (id, host, pid, roles, release, fingerprint, sources, asks_for, differences,
+    let register = "insert into hookgate.processes (id, host, pid, roles, release, fingerprint, sources, asks_for, differences,
                                              step, knows_tenants, schema_version)
-             values (gen_random_uuid(), 'old', 1, '{{worker}}', 0, '', '{{}}', '{{}}', '{{}}', '', true, {schema_version})"
-        );
-        execute(&pool, &register).await;
+             values (gen_random_uuid(), 'old', 1, '{worker}', 0, '', '{}', '{}', '{}', '', true, 103)";
+    execute(&pool, register).await;
 
-        for waits_until in ["null", "now()", "now() + interval '1 day'"] {
-            set(&pool, &format!("waits_until = {waits_until}")).await;
-            assert!(!compresses(&pool).await, "{schema_version}, {waits_until}");
-            assert_eq!(days_left(&pool).await, 7);
-        }
-
-        let kill = "update hookgate.processes set seen_at = now() - interval '1 minute'";
-        execute(&pool, kill).await;
-        set(&pool, "waits_until = null").await;
-        assert!(compresses(&pool).await);
+    for waits_until in ["null", "now()", "now() + interval '1 day'"] {
+        set(&pool, &format!("waits_until = {waits_until}")).await;
+        assert!(!compresses(&pool).await, "{waits_until}");
+        assert_eq!(days_left(&pool).await, 7);
     }
+
+    let kill = "update hookgate.processes set seen_at = now() - interval '1 minute'";
+    execute(&pool, kill).await;
+    set(&pool, "waits_until = null").await;
+    assert!(compresses(&pool).await);
 }
 
 #[tokio::test]

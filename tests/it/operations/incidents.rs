@@ -475,7 +475,7 @@ async fn the_recipe_in_the_docs_works_as_it_is_written() {
         }
         if line.starts_with("refusals show") {
             assert!(
-                said.contains("refused: signature_mismatch") && said.contains("secret"),
+                said.contains("rejected: signature_mismatch") && said.contains("secret"),
                 "{said}"
             );
         }

@@ -260,8 +260,11 @@ async fn a_tenants_erasure_that_the_previous_release_started_is_finished() {
         "erasures f, hookgate.deliveries d where f.source is null or d.source = f.source";
     assert_eq!(count(&pool, selecting).await, 0);
     // As when they began.
-    execute(&pool, "update hookgate.erasures set state = 'running', ended_at = null, cursor = after, reach = after")
-        .await;
+    execute(
+        &pool,
+        "update hookgate.erasures set state = 'running', ended_at = null, cursor = after",
+    )
+    .await;
     let gateway = start(&database, SHOP, vec![]).await;
     eventually("this release ends them", 2, async || {
         count(&pool, "erasures where state = 'done'").await
