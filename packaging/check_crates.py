@@ -10,8 +10,11 @@ from shell import ROOT, run
 
 # https://doc.rust-lang.org/cargo/reference/publishing.html#packaging-a-crate
 LARGEST_CRATE = 10_000_000
-# Macros that compile a file or a folder in. The first three take paths from their source file, the others from the crate.
-COMPILED_IN = re.compile(r'(include_str|include_bytes|sql_file|include_dir|migrate)!\(\s*"(?:\$CARGO_MANIFEST_DIR/)?([^"]+)"')
+# Macros that compile a file or a folder in. The first three take paths from their source file,
+# the others from the crate.
+COMPILED_IN = re.compile(
+    r'(include_str|include_bytes|sql_file|include_dir|migrate)!\(\s*"(?:\$CARGO_MANIFEST_DIR/)?([^"]+)"'
+)
 
 
 def needed_files(folder: Path) -> set[Path]:
