@@ -92,3 +92,16 @@ async fn time_without_a_current_gateway_starts_the_wait_again_unless_it_has_ende
     set(&pool, &format!("{long_ago}, waits_until = null")).await;
     assert!(compresses(&pool).await);
 }
+
+#[tokio::test]
+async fn an_operator_can_keep_compression_off_through_a_rollback() {
+    let pool = database().await.pool().await;
+    set(&pool, "waits_until = 'infinity'").await;
+    assert!(!compresses(&pool).await);
+
+    set(&pool, "checked_at = now() - interval '10 days'").await;
+    assert!(!compresses(&pool).await);
+
+    let is_off = "select count(*) from hookgate.compression where waits_until = 'infinity'";
+    assert_eq!(number(&pool, is_off).await, 1);
+}

@@ -34,19 +34,20 @@ pub struct Encryption {
 /// because idle gateways run it too.
 ///
 /// Earlier releases can't read compressed bodies, so compression waits until none has run for seven days. The wait also
-/// starts again after an hour without this check, because all gateways may have been rolled back meanwhile.
+/// starts again after an hour without this check, because all gateways may have been rolled back meanwhile. A longer
+/// wait, which an operator has set, is kept.
 pub async fn poll(conn: &mut PgConnection, max_age: Duration) -> sqlx::Result<Encryption> {
     let query = format!(
         "with earlier_release as (
              select from hookgate.processes
-              where {RUNNING} and coalesce(schema_version, 0)
-                    < (select version from hookgate.migrations where description = 'compressed bodies')
+              where {RUNNING}
+                and schema_version < (select version from hookgate.migrations where description = 'compressed bodies')
          ), checked as (
              update hookgate.compression
                 set checked_at = now(),
                     waits_until = case when exists (select from earlier_release)
                                          or (waits_until is not null and checked_at < now() - interval '1 hour')
-                                       then now() + interval '7 days'
+                                       then greatest(waits_until, now() + interval '7 days')
                                        when waits_until > now() then waits_until end
              returning waits_until
          ), newest as (
