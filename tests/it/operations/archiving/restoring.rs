@@ -33,7 +33,7 @@ pub(super) fn sealed() -> String {
 }
 
 /// Seals the stored requests under the key of [`sealed`], and gives their attempts a sealed output. A gateway can't,
-/// because it binds them to ids of today.
+/// because it binds them to ids of today. Every other body is compressed first, starting with the oldest.
 pub(super) async fn seal(pool: &PgPool) {
     let seal = |key: [u8; 32], msg: &[u8], row: &str| {
         let nonce = XNonce::generate();
@@ -57,11 +57,19 @@ pub(super) async fn seal(pool: &PgPool) {
         .await
         .unwrap();
     let stored: Vec<(Uuid, String, Vec<u8>, Vec<u8>)> =
-        sqlx::query_as("select id, target, headers, body from hookgate.deliveries")
+        sqlx::query_as("select id, target, headers, body from hookgate.deliveries order by id")
             .fetch_all(pool)
             .await
             .unwrap();
-    for (id, target, headers, body) in stored {
+    for (index, (id, target, headers, body)) in stored.into_iter().enumerate() {
+        let sealed_body = if index % 2 == 0 {
+            let size = body.len() as u32;
+            let compressed = zstd::encode_all(body.as_slice(), 0).unwrap();
+            let sealed = seal(data_key, &compressed, &format!("{id}/body/zstd/{size}"));
+            [b"hg-zstd1".as_slice(), &size.to_be_bytes(), &sealed].concat()
+        } else {
+            seal(data_key, &body, &format!("{id}/body"))
+        };
         let head = [
             &(target.len() as u32).to_le_bytes(),
             target.as_bytes(),
@@ -73,7 +81,7 @@ pub(super) async fn seal(pool: &PgPool) {
         )
         .bind(id)
         .bind(seal(data_key, &head, &format!("{id}/head")))
-        .bind(seal(data_key, &body, &format!("{id}/body")))
+        .bind(sealed_body)
         .execute(pool)
         .await
         .unwrap();
