@@ -1,8 +1,8 @@
 //! Queries for the table `missed_jobs`: each handler's list of the events that it missed because of a setting
 //! that was later rolled back. An entry is closed when the event gets a job, or an operator dismisses it.
 //!
-//! An event is *doubtful* if running it could repeat an effect, so an operator must confirm it. It is
-//! *dropped* if it had a job that an order or script ended without a run. Only a replay runs those.
+//! An event is *doubtful* if running it could repeat an effect, so an operator must confirm it. It is *dropped* if it
+//! had a job, but `order = "latest"` or a script skipped that job. Only a replay runs dropped events.
 
 use chrono::{DateTime, Utc};
 use hookgate_store::sql::admin::replays::Queued;
@@ -19,7 +19,7 @@ pub struct MissedEvent<'a> {
     pub delivery: &'a Candidate,
     /// Its index in the delivery.
     pub event: i32,
-    /// The type that it is to get, if the stored one is wrong.
+    /// The event's correct type, if the stored one is wrong.
     pub new_type: Option<&'a str>,
 }
 
@@ -42,7 +42,8 @@ pub async fn add(
         .await
 }
 
-/// Takes those events of these deliveries off the lists that an earlier file has put there by its own types.
+/// Removes the open entries of these deliveries that have a corrected event type. An earlier configuration computed
+/// that type, so it may be outdated.
 pub async fn forget_retyped(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
     let query = "delete from hookgate.missed_jobs where delivery = any($1) and event_type is not null and closed_at is null";
     sql!(query, ids).run(conn).await
@@ -89,7 +90,7 @@ pub async fn add_dropped(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid]) -> sq
     sql!(query, ids, gap.id).run(conn).await
 }
 
-/// Lists the events of these deliveries that have given way to a newer one since this time.
+/// Lists the events of these deliveries that were skipped as superseded or stale since this time.
 pub async fn add_replaced(
     conn: &mut PgConnection,
     ids: &[Uuid],
@@ -104,11 +105,11 @@ pub async fn add_replaced(
     .await
 }
 
-/// SQL condition: the row is an open one of the handler named `$1`.
+/// SQL condition: the entry is open, and belongs to the handler named `$1`.
 const OPEN: &str =
     "handler = (select id from hookgate.handlers where name = $1) and closed_at is null";
 
-/// The oldest `limit` deliveries that missed a handler. Only a replay runs those that were dropped.
+/// Returns the oldest `limit` deliveries that a handler has missed.
 pub async fn oldest(
     conn: &mut PgConnection,
     handler: &str,
@@ -167,7 +168,7 @@ pub async fn close_gone(conn: &mut PgConnection, handler: &str) -> sqlx::Result<
     sql!(AssertSqlSafe(query), handler).affected(conn).await
 }
 
-/// The place of a missed event's job: that of its receipt.
+/// Returns the position of a missed event's job in its lane, which is the time when the event was received.
 pub fn place(received_at: DateTime<Utc>) -> Place {
     Place {
         received_at,
@@ -199,7 +200,7 @@ pub async fn close_for_jobs(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sql
         .await
 }
 
-/// Records that a handler is not to get the events that it missed. Returns their number.
+/// Closes all of a handler's entries without running their events. Returns their number.
 pub async fn dismiss(conn: &mut PgConnection, handler: &str) -> sqlx::Result<u64> {
     let query = format!("update hookgate.missed_jobs set closed_at = now() where {OPEN}");
     sql!(AssertSqlSafe(query), handler).affected(conn).await

@@ -69,8 +69,8 @@ async fn dead_work_comes_back_once(handler: fn() -> Named) {
         gateway.shutdown().await;
     }
 
-    let (mends, mut ran) = recording_handler(handler());
-    let gateway = start(&database, "", vec![mends]).await;
+    let (fixed, mut ran) = recording_handler(handler());
+    let gateway = start(&database, "", vec![fixed]).await;
     assert_eq!(ran.next().await, id);
     eventually("done at last", 0, async || count(&pool, "jobs").await).await;
     gateway.shutdown().await;

@@ -8,8 +8,9 @@ use uuid::Uuid;
 
 use crate::sql::{JobKey, sql};
 
-/// SQL condition on a row of `holds`: it is an approval that may have been used, although the database does not know. That
-/// has since been restored, or has restarted or failed over without the gateways confirming that nothing was lost.
+/// SQL condition on a row of `holds`: it is an approval whose job may have run, although the database has no record of
+/// that. Since the approval, the database has been restored, or has restarted or failed over without the gateways
+/// confirming that nothing was lost.
 pub(crate) const IS_STALE_APPROVAL: &str =
     "(decision = 'approved' and database_run <> (select hookgate.database_run())) is true";
 
