@@ -72,14 +72,6 @@ pub(super) fn next_in_turn<'c>(
         .filter(|_| has_time && may_start(worker, claim))
 }
 
-/// Whether the claim's last job may be followed by one that has joined the lane since. That saves another claim.
-pub(super) fn may_start_new_job(worker: &Worker, claim: &Claim) -> bool {
-    let has_time = claim
-        .takes_new_jobs_until
-        .is_some_and(|end| Instant::now() < end);
-    has_time && claim.jobs.is_empty() && !worker.stop.is_cancelled() && may_start(worker, claim)
-}
-
 /// Whether a job of this claim may start now. Since the claim was made, a reload may have replaced the handler, the
 /// breaker may have opened, or the claim may have been revoked while heartbeats failed.
 pub(crate) fn may_start(worker: &Worker, claim: &Claim) -> bool {

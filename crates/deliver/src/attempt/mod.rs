@@ -60,24 +60,15 @@ pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim) -> bool {
         return false;
     }
     let turn_began = Instant::now();
-    if claim.can_take_new_jobs() {
-        claim.takes_new_jobs_until = turn_began.checked_add(worker.settings.lane_turn);
-    }
-
     while let Some(job) = claim.jobs.pop_front() {
         let row = claim.payload.take();
-        match run_attempt(worker, claim, &job, row, turn_began).await {
-            Some(Applied::Next(started, row)) => {
-                claim.payload = Some(row);
-                if let Some(next) = claim.jobs.front_mut() {
-                    next.started(started);
-                }
-            }
-            Some(Applied::NewJob(next, row)) => {
-                claim.payload = Some(row);
-                claim.jobs.push_back(*next);
-            }
+        let (started, row) = match run_attempt(worker, claim, &job, row, turn_began).await {
+            Some(Applied::Next(started, row)) => (started, row),
             ended => return matches!(ended, Some(Applied::Emptied)),
+        };
+        claim.payload = Some(row);
+        if let Some(next) = claim.jobs.front_mut() {
+            next.started(started);
         }
     }
     false

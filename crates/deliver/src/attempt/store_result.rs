@@ -15,7 +15,7 @@ use hookgate_store::outage;
 use hookgate_store::sql::config::scripts::{self, ScriptRow, Transformed};
 use hookgate_store::sql::effects::{compensations, handler_tx};
 use hookgate_store::sql::job_updates::{
-    Applied, AttemptRow, ERROR_LIMIT, JobFailure, JobUpdate, NewJobLimits, NextJob, Rank,
+    Applied, AttemptRow, ERROR_LIMIT, JobFailure, JobUpdate, NextJob, Rank,
 };
 use hookgate_store::sql::ordering::superseded;
 use hookgate_store::sql::queue::holds;
@@ -26,7 +26,6 @@ use hookgate_store::sql::{ClaimTarget, JobKey, storable};
 use hookgate_telemetry as telemetry;
 use sqlx::{Postgres, Transaction};
 
-use super::admit::may_start_new_job;
 use super::cause::cause;
 use super::{Attempt, AttemptResult};
 use crate::MAX_IDLE_IN_TRANSACTION;
@@ -454,9 +453,6 @@ impl Attempt<'_> {
             },
             mark: claim.watermark(job).filter(|_| is_applied || leaves_lane),
             next: next.filter(|_| is_done).map(start),
-            new_job: (is_done && may_start_new_job(worker, claim)).then(|| NewJobLimits {
-                max_payload_bytes: payload::largest(worker, 0),
-            }),
         }
     }
 }

@@ -27,7 +27,6 @@ use crate::Worker;
 use crate::active_handler::ActiveHandler;
 use crate::attempt::fetch::BurstCache;
 use crate::claim::own_claims::InUse;
-use crate::internal::*;
 use crate::limits::per_tenant::TenantClaimGuard;
 use crate::limits::slots::EndpointSlots;
 
@@ -50,8 +49,6 @@ pub struct Claim {
     pub(crate) is_eager: bool,
     /// Whether that statement took so long that its job must return to the queue.
     pub(crate) is_stale: bool,
-    /// The end of the lane's turn, if the claim may go on with jobs that join the lane.
-    pub(crate) takes_new_jobs_until: Option<Instant>,
     /// The permit to run a job that is suspected of crashing workers, if this claim has such a job. The process has
     /// only one permit, so it never runs two such jobs at once.
     pub(crate) suspect: Option<OwnedSemaphorePermit>,
@@ -103,22 +100,12 @@ impl Claim {
             is_probe: false,
             is_eager: false,
             is_stale: false,
-            takes_new_jobs_until: None,
             suspect: None,
             endpoint,
             endpoint_slots,
             fetched: BurstCache::default(),
             _guards,
         }
-    }
-
-    /// Whether jobs that join the lane need nothing that only a claim grants, such as a rate limit token.
-    pub(crate) fn can_take_new_jobs(&self) -> bool {
-        let handler = &self.active.handler;
-        let has_rate = handler.limit().is_some() || handler.per_tenant.rate.is_some();
-        let is_plain_lane =
-            matches!(self.target, ClaimTarget::Lane(_)) && self.sequence == Sequence::Received;
-        is_plain_lane && !has_rate && !self.is_probe && self.suspect.is_none()
     }
 
     /// The claim as its breaker knows it.

@@ -12,7 +12,7 @@ use sqlx::{FromRow, PgConnection, Row as _};
 use uuid::Uuid;
 
 use super::file::sql_file;
-use super::queue::jobs::{Job, Started};
+use super::queue::jobs::Started;
 use super::requests::deliveries::PayloadRow;
 use super::{ClaimTarget, JobKey, Statement, Token, storable};
 use crate::handler_state::Cause;
@@ -40,15 +40,6 @@ pub struct JobUpdate {
     pub mark: Option<VersionWatermark>,
     /// The lane's next job, which this update starts.
     pub next: Option<NextJob>,
-    /// Set to start a job that has joined the lane since it was claimed, if there is no `next`.
-    pub new_job: Option<NewJobLimits>,
-}
-
-/// The limits for a job that an update starts although the worker has not read it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NewJobLimits {
-    /// The job's payload is returned only if it has at most this many bytes.
-    pub max_payload_bytes: i32,
 }
 
 /// What a failed job's row keeps for the state of its handler.
@@ -81,7 +72,6 @@ impl JobUpdate {
             lane,
             mark: None,
             next: None,
-            new_job: None,
         }
     }
 
@@ -156,8 +146,6 @@ pub enum Applied {
     /// The update was stored and started the lane's next job, so the claim continues. That job's payload is included,
     /// unless it is large or unreadable.
     Next(Started, PayloadRow),
-    /// Like `Next`, for a job that has joined the lane since it was claimed.
-    NewJob(Box<Job>, PayloadRow),
     /// The update was stored, and the claim has ended.
     Unclaimed,
     /// Like `Unclaimed`, and no job is left of what was claimed.
@@ -171,7 +159,7 @@ pub enum Applied {
 
 impl Applied {
     pub fn is_stored(&self) -> bool {
-        !matches!(self, Self::Fenced | Self::Unchanged)
+        matches!(self, Self::Next(..) | Self::Unclaimed | Self::Emptied)
     }
 }
 
@@ -202,7 +190,7 @@ pub async fn apply(
     for row in rows {
         let index = row.try_get::<i32, _>("n")? as usize;
         if let Some(result) = results.get_mut(index) {
-            *result = Some(decode_result(row, updates[index])?);
+            *result = Some(decode_result(row)?);
         }
     }
     Ok(results)
@@ -255,17 +243,14 @@ fn finish_statement(updates: &[&JobUpdate]) -> Statement {
     )
 }
 
-fn decode_result(row: PgRow, update: &JobUpdate) -> sqlx::Result<Applied> {
+fn decode_result(row: PgRow) -> sqlx::Result<Applied> {
     // `finish.sql` returns only the update's index.
     if row.len() == 1 {
         return Ok(Applied::Emptied);
     }
 
     let has_started_next = row.try_get::<Option<i32>, _>("attempt")?.is_some();
-    if has_started_next && update.new_job.is_some() {
-        let job = decode_new_job(&row, update)?;
-        Ok(Applied::NewJob(Box::new(job), PayloadRow::read(row)))
-    } else if has_started_next {
+    if has_started_next {
         Ok(Applied::Next(
             Started::from_row(&row)?,
             PayloadRow::read(row),
@@ -275,27 +260,6 @@ fn decode_result(row: PgRow, update: &JobUpdate) -> sqlx::Result<Applied> {
     } else {
         Ok(Applied::Unclaimed)
     }
-}
-
-fn decode_new_job(row: &PgRow, update: &JobUpdate) -> sqlx::Result<Job> {
-    let (ClaimTarget::Lane(lane), Some((finished, _))) = (update.target, update.job) else {
-        return Err(sqlx::Error::RowNotFound);
-    };
-    let (event, seq, elements, due, object, version) = row.try_get("new_job")?;
-
-    let mut job = Job {
-        subscription: finished.subscription,
-        retention: row.try_get("retention")?,
-        lane: Some(lane),
-        seq,
-        elements,
-        due,
-        object,
-        version,
-        ..Job::first_attempt(row.try_get("delivery")?, event)
-    };
-    job.started(Started::from_row(row)?);
-    Ok(job)
 }
 
 /// Serialises an update as JSON for `job_updates.sql`, which describes the fields and reads omitted ones as null.
@@ -343,11 +307,6 @@ impl Serialize for UpdateJson<'_> {
         }
         if let Some(next) = update.next {
             write_next_job(&mut row, next)?;
-        }
-        if let Some(limits) = update.new_job {
-            row.serialize_entry("starts_new_job", &true)?;
-            row.serialize_entry("next_first", &true)?;
-            row.serialize_entry("next_largest", &limits.max_payload_bytes)?;
         }
 
         // All jobs of a lane have the same subscription, so read it from either the finished job or the next job.

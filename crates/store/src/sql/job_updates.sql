@@ -45,11 +45,9 @@ with step as materialized (
                -- The job to start next, whether it must be the lane's first, and whether another job has its version.
                next_delivery uuid, next_event int, next_run int, next_first bool, next_tied bool,
                -- The size limit for the next job's payload, in bytes.
-               next_largest int,
-               -- Whether to start a job that has joined the lane since it was claimed, instead of a named one.
-               starts_new_job bool)
+               next_largest int)
       left join lateral (
-               select l.ctid, l.pending, l.tenant_key, l.pausing, l.snoozed, l.done_seq, l.version, l.in_order_to,
+               select l.ctid, l.pending, l.tenant_key, l.pausing, l.snoozed, l.done_seq, l.version,
                       -- `raises` is true if the finished job is newer than every job that the lane has handled.
                       s.mark is not null and hookgate.is_newer(s.version, s.mark, l.version, l.mark_seq, l.lacks_version) as raises
                  from hookgate.lanes l
@@ -75,26 +73,10 @@ with step as materialized (
                   and (s.lane is null or l.ctid is not null)
                   for update) j on true
       left join lateral (
-               -- Only a first attempt in a plain lane starts this way. Everything else needs the checks of a claim.
-               select first.delivery, first.event, first.run
-                 from (select * from hookgate.jobs
-                        where s.starts_new_job and l.pending > 1 and l.in_order_to is null
-                          and lane = s.lane and state <> 'running'
-                        order by seq, run limit 1) first
-                where first.run = 0 and first.attempt = 0 and first.state = 'ready'
-                  and first.due <= clock_timestamp() and first.tenant_key is null
-                  -- An earlier job would be out of order because of this very step, which `begun` can't see.
-                  and first.seq > j.seq
-                  and (select r.ordering = 'lane' and not r.routing ?| array['reorder_ms', 'quiet_ms']
-                              and (select tenant_place is null from hookgate.sources where id = r.source)
-                         from hookgate.routes r where r.id = s.subscription)
-               offset 0) new_job on true
-      left join lateral (
                select b.ctid
                  from hookgate.jobs b
                 where (b.delivery, b.event, b.subscription, b.run)
-                      = (coalesce(s.next_delivery, new_job.delivery), coalesce(s.next_event, new_job.event),
-                         s.subscription, coalesce(s.next_run, new_job.run))
+                      = (s.next_delivery, s.next_event, s.subscription, s.next_run)
                   and b.state <> 'running'
                   -- An operator may have paused the lane or its handler since the claim was made.
                   and not l.pausing and not (select paused from hookgate.routes where id = s.subscription)
@@ -175,8 +157,7 @@ begun as (
     -- redriven the job since the claim.
     returning s.n, j.attempt, j.out_of_order, j.ambiguous, j.failures, j.snoozed_ms,
               (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms,
-              j.delivery, j.retention, s.next_largest,
-              case when s.starts_new_job then (j.event, j.seq, j.elements, j.due, j.object, j.version) end as new_job
+              j.delivery, j.retention, s.next_largest
 ),
 
 moved as (
@@ -265,7 +246,7 @@ payloads as (
 select *
   from (select *, false as is_emptied from begun
          union all
-        select n, null, false, false, 0, 0, null, null, null, null, null, leaves and coalesce(pending, 1) = 1
+        select n, null, false, false, 0, 0, null, null, null, null, leaves and coalesce(pending, 1) = 1
           from step where n not in (select n from begun)) r
   -- This full join gives the same rows as a left join, because every payload has a job. A left join might run as a
   -- nested loop, which compares each job with each payload. A full join never does.

@@ -389,16 +389,13 @@ async fn a_job_is_claimed_eagerly_exactly_when_the_reference_model_allows_it() {
             wakes,
             ..
         } = &fixture;
-        let mut process = Process::new(
+        let process = Process::new(
             pool.clone(),
             engines[0].clone(),
             table.clone(),
             Arc::clone(&wakes[0]),
             vec![handler],
         );
-        if seed % 2 == 1 {
-            process.end_turns_at_once();
-        }
         introduce(&process.worker, pool).await.unwrap();
         wakes[0].set_eager_claimer(&process.worker);
         World {

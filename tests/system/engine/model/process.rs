@@ -140,12 +140,6 @@ impl Process {
         self
     }
 
-    /// Makes each claim end after one job, so that its lane must be claimed again.
-    pub(super) fn end_turns_at_once(&mut self) {
-        let worker = Arc::get_mut(&mut self.worker).expect("the worker has not started");
-        worker.settings.lane_turn = Duration::ZERO;
-    }
-
     pub(super) fn id(&self) -> Uuid {
         self.worker.id
     }

@@ -235,9 +235,7 @@ impl Reference {
 
         let pausing = self.paused || self.lanes.get(&key).is_some_and(|lane| lane.pausing);
         let next = if transition == Transition::Done && !pausing {
-            work.rest
-                .pop_front()
-                .or_else(|| self.first_attempt_at_front(key, work, before.seq))
+            work.rest.pop_front()
         } else {
             None
         };
@@ -262,27 +260,6 @@ impl Reference {
         }
         self.end_claim(key, due, halts);
         Ok(Went::Ended)
-    }
-
-    /// The job with which a claim continues after its own jobs: the lane's first, if that has never been started, and
-    /// comes `after` the job that has just ended.
-    fn first_attempt_at_front(
-        &mut self,
-        key: Key,
-        work: &Work,
-        after: Option<i64>,
-    ) -> Option<JobId> {
-        let (&id, job) = self
-            .in_lane(key)
-            .min_by_key(|(id, job)| (job.seq, id.run))?;
-        let is_first_attempt = id.run == 0 && job.attempt == 0;
-        let is_due = job.state == State::Ready && job.due == When::Now;
-        if work.suspect || !is_first_attempt || !is_due || job.seq <= after {
-            return None;
-        }
-
-        self.hit("next in its lane, without having been claimed");
-        Some(id)
     }
 
     /// Whether the job may start without overtaking an earlier job in its lane.
