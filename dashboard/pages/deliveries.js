@@ -84,6 +84,8 @@ function begin(query) {
   search?.stop();
   search = new Search(query, () => list.element.isConnected && showFound());
   list = new LongList({ label: 'Deliveries', columns: COLUMNS, row, end, search, onChange: showFound, onOpen: look });
+  // The old list stays visible while the new one loads, but its buttons would now act on the new list.
+  if (element?.isConnected) showButtons();
   return Promise.race([search.run(), new Promise((resolve) => setTimeout(resolve, PATIENCE_MS))]);
 }
 

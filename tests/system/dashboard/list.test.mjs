@@ -341,9 +341,16 @@ test('a row of another tab can be compared, but is not replayed', async () => {
   const compare = page.getByRole('link', { name: 'Compare' });
   await visit('source=partner&state=failing');
   await select('e');
+
+  // The buttons must go at once, although the new tab is still loading.
+  let finishLoading;
+  const loading = new Promise((resolve) => (finishLoading = resolve));
+  await page.route('**/api/v1/handlers', (route) => loading.then(() => route.continue()));
   await page.getByRole('link', { name: /^Done/ }).click();
   await says('Select a row to compare it with evt-e.');
-  assert.equal(await page.getByRole('button', { name: /selected/ }).count(), 0);
+  const buttons = await page.getByRole('button', { name: /selected/ }).count();
+  finishLoading();
+  assert.equal(buttons, 0);
 
   await select('a');
   assert.deepEqual(await violations(page), []);
