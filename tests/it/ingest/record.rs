@@ -32,7 +32,7 @@ impl Written {
                                where relnamespace = 'hookgate'::regnamespace
                                  -- These are written at a start or every few seconds, and not once per delivery.
                                  and relname not in ('secret_uses', 'streaks', 'guard_horizon', 'processes', 'marks',
-                                                     'configuration', 'api_versions'))",
+                                                     'configuration', 'api_versions', 'handler_history', 'files_seen'))",
         )
         .fetch_all(pool)
         .await

@@ -105,17 +105,19 @@ fn reads(node: &Value, found: &mut Vec<(String, String, u64)>) {
     }
 }
 
-/// Prefixes of the statements that may scan whole tables. They belong to the test itself, maintenance, metrics, crash
-/// recovery, and the repair of timestamps after the database's clock was set back.
-const LOOK_AT_ALL: [&str; 11] = [
-    "update hookgate.jobs j\n        set due = case",
+/// Prefixes of the statements that may scan whole tables. They belong to the test itself, maintenance, metrics, health
+/// checks, crash recovery, and the repair of timestamps after the database's clock was set back.
+const LOOK_AT_ALL: [&str; 13] = [
+    "update hookgate.jobs j set due = case",
     "update hookgate.lanes l set due = now(), touched_at",
     "insert into hookgate.lanes (lane, subscription, label",
     "select count(*) from hookgate.jobs",
     "delete from hookgate.lanes",
     "with counted as materialized",
+    "-- Hashes the state that findings and gauges depend on.",
+    "with by_subscription as ( select subscription, count(*) as pending",
     "select h.name as handler, w.state",
-    "with counted as (\n             select j.subscription",
+    "with counted as ( select j.subscription",
     "select h.name as handler, h.sources = $1 as takes_alerts, l.state",
     "select state, count(*) from hookgate.lanes",
     "(select id from hookgate.workers",
@@ -125,23 +127,29 @@ const LOOK_AT_ALL: [&str; 11] = [
 const FREQUENT: [(&str, &str); 5] = [
     (
         "claiming lanes",
-        "update hookgate.lanes l\n            set state = 'claimed'",
+        "update hookgate.lanes l set state = 'claimed'",
     ),
     (
         "claiming jobs",
-        "update hookgate.jobs j\n            set state = 'running', worker",
+        "update hookgate.jobs j set state = 'running', worker",
     ),
-    (
-        "a lane's heads",
-        "cross join lateral (\n                select j.delivery",
-    ),
+    ("a lane's heads", "cross join lateral ( select j.delivery"),
     ("waiting for a lane", "may update hookgate.lanes"),
     ("moving on", "with step as materialized ("),
 ];
 
+/// The plans in `log`, each with its statement on one line, so that indentation does not affect matching.
+fn plans_by_statement(log: &str) -> Vec<(String, Value)> {
+    let on_one_line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    plans(log)
+        .into_iter()
+        .map(|(text, plan)| (on_one_line(&text), plan))
+        .collect()
+}
+
 /// The first frequent statement that has fewer than five plans in `log`.
 fn too_rare(log: &str) -> Option<&'static str> {
-    let plans = plans(log);
+    let plans = plans_by_statement(log);
     let seen = |sign: &str| plans.iter().filter(|(text, _)| text.contains(sign)).count();
     FREQUENT
         .into_iter()
@@ -152,7 +160,7 @@ fn too_rare(log: &str) -> Option<&'static str> {
 /// Checks the query plans in `log`. Statements not listed in `LOOK_AT_ALL` must not scan the large backlog in `jobs`
 /// and `lanes`.
 fn judge(log: &str, when: &str) {
-    let plans = plans(log);
+    let plans = plans_by_statement(log);
     let mut read_the_crowd = BTreeMap::new();
     for (text, plan) in plans
         .iter()
