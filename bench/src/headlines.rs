@@ -21,6 +21,8 @@ enum Threshold {
     AtMost(f64),
     /// More is better, and any figure will do.
     Open,
+    /// Less is better, and any figure will do.
+    OpenCost,
 }
 
 const fn row(
@@ -40,16 +42,22 @@ const fn row(
 }
 
 #[rustfmt::skip]
-pub(crate) const HEADLINES: [Headline; 21] = [
-    row("Receive, deduplicate, forward", "× Express with graphile-worker", "end-to-end", "/ratios/express", Threshold::AtLeast(3.0)),
-    row("Receive, deduplicate, forward", "× Express with its own group commit", "end-to-end", "/ratios/grouped", Threshold::AtLeast(2.2)),
-    row("Receive, deduplicate, forward", "× Go with group commit and River", "end-to-end", "/ratios/river", Threshold::Open),
-    row("Receive, deduplicate, forward", "× qhook", "end-to-end", "/ratios/qhook", Threshold::Open),
-    row("The same in 20,000 lanes", "× unordered", "end-to-end", "/quotients/lanes-20k", Threshold::AtLeast(0.8)),
-    row("The same in 200 lanes", "× unordered", "end-to-end", "/quotients/lanes-200", Threshold::AtLeast(0.8)),
-    row("The same with 200 tenants", "× the plain rate", "end-to-end", "/quotients/tenants", Threshold::AtLeast(0.85)),
-    row("The same with 200 endpoints", "× the plain rate", "end-to-end", "/quotients/endpoints", Threshold::AtLeast(0.85)),
-    row("The same with order = \"latest\"", "× the plain rate", "end-to-end", "/quotients/latest", Threshold::AtLeast(0.85)),
+pub(crate) const HEADLINES: [Headline; 27] = [
+    row("End to end, default settings", "× Go with group commit and River", "end-to-end", "/quotients/default_to_river", Threshold::Open),
+    row("End to end, order = \"none\"", "× Go with group commit and River", "end-to-end", "/ratios/river", Threshold::AtLeast(1.5)),
+    row("End to end, order = \"none\"", "× Express with graphile-worker", "end-to-end", "/ratios/express", Threshold::AtLeast(3.0)),
+    row("End to end, order = \"none\"", "× Express with its own group commit", "end-to-end", "/ratios/grouped", Threshold::AtLeast(2.2)),
+    row("End to end, order = \"none\"", "× qhook", "end-to-end", "/ratios/qhook", Threshold::Open),
+    row("End to end, order = \"none\"", "× a minimal Rust receiver", "end-to-end", "/ratios/floor", Threshold::Open),
+    row("Default settings, 20,000 objects", "× unordered", "end-to-end", "/quotients/objects-20k", Threshold::AtLeast(0.95)),
+    row("Default settings, 200 objects", "× unordered", "end-to-end", "/quotients/objects-200", Threshold::AtLeast(0.85)),
+    row("200 tenants", "× unordered", "end-to-end", "/quotients/tenants", Threshold::AtLeast(0.85)),
+    row("200 endpoints", "× unordered", "end-to-end", "/quotients/endpoints", Threshold::AtLeast(0.85)),
+    row("order = \"latest\"", "× unordered", "end-to-end", "/quotients/latest", Threshold::AtLeast(0.85)),
+    row("Gateway CPU per event, default settings", "× a minimal Rust receiver", "end-to-end", "/quotients/default_to_floor_own_cpu", Threshold::OpenCost),
+    row("Postgres CPU per event, default settings", "× a minimal Rust receiver", "end-to-end", "/quotients/default_to_floor_postgres_cpu", Threshold::OpenCost),
+    row("Gateway CPU per event, order = \"none\"", "× a minimal Rust receiver", "end-to-end", "/quotients/unordered_to_floor_own_cpu", Threshold::OpenCost),
+    row("Postgres CPU per event, order = \"none\"", "× a minimal Rust receiver", "end-to-end", "/quotients/unordered_to_floor_postgres_cpu", Threshold::OpenCost),
     row("Receive 2 kB", "× pgbench", "ingest", "/ratios/pgbench", Threshold::AtLeast(2.0)),
     row("Receive real payloads", "× pgbench", "ingest-real", "/ratios/pgbench", Threshold::Open),
     row("Processor time a delivery", "× Postgres'", "ingest", "/quotients/gateway_to_postgres_cpu", Threshold::AtMost(0.6)),
@@ -77,7 +85,7 @@ pub(crate) struct Measured {
 impl Headline {
     /// Whether this compares two rates, so that more is better.
     pub(crate) fn is_rate(&self) -> bool {
-        !matches!(self.mark, Threshold::AtMost(_))
+        matches!(self.mark, Threshold::AtLeast(_) | Threshold::Open)
     }
 
     fn outcome<'a>(&self, report: &'a Value) -> Option<&'a Value> {
@@ -118,7 +126,7 @@ impl Headline {
         let (mark, holds) = match self.mark {
             Threshold::AtLeast(least) => (format!("at least {least}"), Some(median >= least)),
             Threshold::AtMost(most) => (format!("at most {most}"), Some(median <= most)),
-            Threshold::Open => (String::new(), None),
+            Threshold::Open | Threshold::OpenCost => (String::new(), None),
         };
         let verdict = match (valid, holds) {
             (false, _) => "NOT VALID",

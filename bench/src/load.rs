@@ -25,6 +25,8 @@ use crate::{BoxError, documents, processor};
 
 /// The URL path of hookgate's webhook endpoint.
 pub(crate) const HOOKGATE: &str = "/in/github";
+/// The header with GitHub's signature.
+pub(crate) const SIGNATURE: &str = "x-hub-signature-256";
 
 /// The arguments of the `load` process.
 #[derive(Debug, clap::Args)]

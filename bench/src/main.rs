@@ -11,6 +11,7 @@ mod documents;
 mod edge;
 mod failover_gateway;
 mod feed;
+mod floor;
 mod gateway;
 mod headlines;
 mod ingest;
@@ -78,6 +79,9 @@ enum Scenario {
     /// The destination of forwards, which records their requests.
     #[command(hide = true)]
     Sink(tally::Expected),
+    /// The minimal receiver of the scenario `end-to-end`.
+    #[command(hide = true)]
+    Floor(floor::Options),
     /// A gateway of the scenario `failover`, whose handler writes a row for each event.
     #[command(hide = true)]
     FailoverGateway(failover_gateway::Options),
@@ -99,6 +103,7 @@ async fn main() -> ExitCode {
         Scenario::Feed(options) => feed::run(&options).await.map(drop),
         Scenario::Serve(options) => serve::run(&options).await,
         Scenario::Sink(expected) => sink::run(&expected).await,
+        Scenario::Floor(options) => floor::run(&options).await,
         Scenario::FailoverGateway(options) => failover_gateway::run(&options).await,
     };
     match done {

@@ -144,4 +144,14 @@ mod tests {
         assert!(!valid.contains("NOT VALID") && picture(false).contains("NOT VALID"));
         assert_eq!(draw(&json!({"scenarios": []})), None);
     }
+
+    #[test]
+    fn cpu_time_is_not_drawn_as_a_rate() {
+        let outcome = json!({
+            "name": "end-to-end", "quotients": {"default_to_river": 1.5, "default_to_floor_own_cpu": 3.0},
+            "checks": [], "disturbance": {"valid": true},
+        });
+        let picture = draw(&json!({"scenarios": [outcome]})).unwrap();
+        assert!(picture.contains("1.50 ×") && !picture.contains("3.00 ×"));
+    }
 }

@@ -127,11 +127,15 @@ impl Postgres {
 
     /// Returns the CPU time of all server processes so far. The total is complete once all clients have disconnected.
     pub(crate) async fn used(&self) -> Result<Duration, BoxError> {
+        Ok(processor::process_tree_cpu_time(self.pid().await?))
+    }
+
+    /// The id of the server's main process.
+    pub(crate) async fn pid(&self) -> Result<u32, BoxError> {
         let file: String = sqlx::query_scalar("select pg_read_file('postmaster.pid')")
             .fetch_one(&self.pool)
             .await?;
-        let pid = file.lines().next().unwrap_or_default().parse()?;
-        Ok(processor::process_tree_cpu_time(pid))
+        Ok(file.lines().next().unwrap_or_default().parse()?)
     }
 
     /// The speed of fdatasync on this disk, as pg_test_fsync prints it: "1234.5 ops/sec 810 usecs/op".

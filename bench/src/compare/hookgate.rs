@@ -47,6 +47,8 @@ pub(crate) enum Handlers {
     Elsewhere(String),
     /// One HTTP forward, whose source reads each event's tenant from the header [`KEY`].
     WithTenants,
+    /// One HTTP forward without any ordering option. All the others have `order = "none"`, unless they set another.
+    WithDefaultOrder,
 }
 
 /// A gateway with its handlers and the events they should get.
@@ -286,7 +288,8 @@ impl Hookgate {
         let sink = match self.handlers {
             Handlers::Forwards { count: 1.., .. }
             | Handlers::Scripted(_)
-            | Handlers::WithTenants => Some(sink(testbed, &self.expected).await?),
+            | Handlers::WithTenants
+            | Handlers::WithDefaultOrder => Some(sink(testbed, &self.expected).await?),
             _ => None,
         };
         let to = sink.as_ref().map(|(_, address)| address.as_str());
@@ -357,9 +360,13 @@ impl Hookgate {
         roles: &str,
         to: Option<&str>,
     ) -> Result<PathBuf, BoxError> {
+        let defaults = match self.handlers {
+            Handlers::WithDefaultOrder => "",
+            _ => "[handler_defaults]\norder = \"none\"\n",
+        };
         let mut toml = format!(
             "[server]\ningest = \"127.0.0.1:0\"\noperator = \"127.0.0.1:0\"\nroles = {roles}\n\
-             [database]\nurl = {:?}\n[log]\nlevel = \"warn\"\n[handler_defaults]\norder = \"none\"\n\
+             [database]\nurl = {:?}\n[log]\nlevel = \"warn\"\n{defaults}\
              [source.github]\nprovider = \"github\"\nsecrets = [{{ env = \"{SECRET}\" }}]\n",
             testbed.postgres.url_of(database)?
         );
@@ -394,6 +401,7 @@ impl Hookgate {
                 ));
             }
             Handlers::Elsewhere(lines) => toml += &only(lines),
+            Handlers::WithDefaultOrder => toml += &only(&http(0)),
             Handlers::WithTenants => {
                 // The source's table is the last one so far.
                 toml += &format!("tenant_from = \"header:{KEY}\"\n");

@@ -86,9 +86,12 @@ pub(crate) struct Outcome {
     pub(crate) name: &'static str,
     pub(crate) ours: Side,
     pub(crate) peers: BTreeMap<&'static str, Side>,
+    /// The results of hookgate with other settings.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) variants: BTreeMap<&'static str, Side>,
     /// The ratio of hookgate's result to each competing system's result, summarised over all rounds.
     pub(crate) ratios: BTreeMap<&'static str, Spread>,
-    /// Ratios between two of hookgate's own figures.
+    /// Other ratios, such as those between two of hookgate's own figures.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) quotients: BTreeMap<&'static str, Spread>,
     pub(crate) checks: Vec<Check>,

@@ -22,6 +22,9 @@ pub(crate) fn text(outcome: &Outcome) {
             ratio.unwrap_or_default()
         );
     }
+    for (name, variant) in &outcome.variants {
+        println!("{:<17}{name:<12}{}", "", side(variant));
+    }
     for (name, quotient) in &outcome.quotients {
         println!(
             "{:<29}{}   ratio {}",

@@ -15,7 +15,9 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::load::{Signed, connect};
+use super::events::Events;
+use crate::load::connect;
+use crate::processor::process_tree_cpu_time;
 use crate::tally::{EVENT, KEY, number};
 use crate::{BoxError, sink};
 
@@ -35,6 +37,15 @@ pub(super) struct Plan {
     /// The time before the measurement, which fills the window and warms up compilers, pools and plans.
     pub(super) warming: Duration,
     pub(super) length: Duration,
+}
+
+/// What happened in the measured time.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Measurement {
+    /// Events a second.
+    pub(super) rate: f64,
+    /// The CPU time of each of the two processes with its children, in microseconds per event.
+    pub(super) cpu_us_per_event: [f64; 2],
 }
 
 /// What the senders and the destination share.
@@ -84,20 +95,21 @@ impl Stream {
         })
     }
 
-    /// Sends to the system at `to`, and returns its events a second. Events may still be on their way afterwards.
-    /// The `paths` are used in rotation.
+    /// Sends to the system at `to`, and measures its rate and the CPU time of `processes`. Events may still be on their
+    /// way afterwards. The `paths` are used in rotation.
     pub(super) async fn send(
         &self,
-        signed: &Arc<Signed>,
+        events: &Arc<Events>,
         to: SocketAddr,
         paths: &[Uri],
-    ) -> Result<f64, BoxError> {
+        processes: [u32; 2],
+    ) -> Result<Measurement, BoxError> {
         let mut senders = JoinSet::new();
         for _ in 0..CONNECTIONS {
             senders.spawn(sender(
                 to,
                 paths.to_vec(),
-                Arc::clone(signed),
+                Arc::clone(events),
                 Arc::clone(&self.counts),
                 self.plan,
             ));
@@ -105,15 +117,29 @@ impl Stream {
         let counted =
             || [&self.counts.acked, &self.counts.arrived].map(|count| count.load(Relaxed));
         sleep(self.plan.warming).await;
+        let cpu_before = processes.map(process_tree_cpu_time);
         let (before, began) = (counted(), Instant::now());
         sleep(self.plan.length).await;
+        let cpu_after = processes.map(process_tree_cpu_time);
         let (after, length) = (counted(), began.elapsed());
         self.counts.room.close();
         while let Some(sent) = senders.join_next().await {
             sent??;
         }
         // The lesser count gains nothing from a window that fills or empties meanwhile.
-        Ok((after[0] - before[0]).min(after[1] - before[1]) as f64 / length.as_secs_f64())
+        let count = (after[0] - before[0]).min(after[1] - before[1]) as f64;
+        Ok(Measurement {
+            rate: count / length.as_secs_f64(),
+            cpu_us_per_event: std::array::from_fn(|process| {
+                let used = cpu_after[process].saturating_sub(cpu_before[process]);
+                used.as_micros() as f64 / count.max(1.0)
+            }),
+        })
+    }
+
+    /// The number of events sent so far, including those of the warm-up.
+    pub(super) fn sent(&self) -> usize {
+        self.counts.next.load(Relaxed)
     }
 
     /// Says what is wrong, unless each acknowledged event has arrived once. `skipped` is the number of events that the
@@ -154,7 +180,7 @@ impl Stream {
 async fn sender(
     to: SocketAddr,
     paths: Vec<Uri>,
-    signed: Arc<Signed>,
+    events: Arc<Events>,
     counts: Arc<Counts>,
     Plan { keys, twice, .. }: Plan,
 ) -> Result<(), BoxError> {
@@ -162,7 +188,7 @@ async fn sender(
     while let Ok(room) = counts.room.acquire().await {
         room.forget();
         let event = counts.next.fetch_add(1, Relaxed);
-        let mut request = signed.request(event)?;
+        let mut request = events.request(event)?;
         *request.uri_mut() = paths[event % paths.len()].clone();
         request.headers_mut().insert(EVENT, event.into());
         request.headers_mut().insert(KEY, (event % keys).into());
@@ -200,6 +226,7 @@ async fn post(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::payloads::Payload;
 
     /// Sends straight to the destination, which is a system that does not deduplicate.
     async fn fault_with(twice: usize) -> Option<String> {
@@ -211,11 +238,11 @@ mod tests {
             length: Duration::ZERO,
         };
         let stream = Stream::open(plan).await.unwrap();
-        let signed = Arc::new(Signed::new(vec!["{}".to_owned()]).unwrap());
+        let events = Arc::new(Events::new(&[Payload::from_issue("{}".to_owned())], 0, 0).unwrap());
         let sending = tokio::spawn(sender(
             stream.destination,
             vec![Uri::from_static("/0")],
-            signed,
+            events,
             Arc::clone(&stream.counts),
             plan,
         ));

@@ -49,7 +49,7 @@ impl Shape {
         let forward = |name: &str, from: &str| {
             format!(
                 "[[forward]]\nname = \"{name}\"\nfrom = \"{from}\"\nto = \"http://{to}/0\"\nsign = \"none\"\n\
-                 concurrency = {places}\n"
+                 order = \"none\"\nconcurrency = {places}\n"
             )
         };
         match self {
