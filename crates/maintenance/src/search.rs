@@ -1,4 +1,4 @@
-//! Keeps searches and traffic charts fast: builds indexes on the partitions of past days, and computes hourly totals.
+//! Keeps searches and traffic charts fast: maintains the indexes of the daily partitions, and computes hourly totals.
 //!
 //! Promise: neither blocks recording, and any number of gateways may do both at once. Without an index or a total, a
 //! query returns the same result more slowly.
@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
+use hookgate_base::sqlstate::ErrorClass;
 use hookgate_base::supervisor::Supervisor;
 use hookgate_store::database::{
     acquire, begin, is_pooled, query, single, with_timeout, without_release_checks,
@@ -64,10 +65,10 @@ where
     }
 }
 
-/// Builds the missing indexes, the newest day first. If one can't be built, goes on with the others and then returns
-/// that error.
+/// Cleans the pending lists, and builds the missing indexes, the newest day first. After an error, goes on with the other
+/// indexes and then returns that error.
 async fn index_days(pool: &PgPool) -> sqlx::Result<()> {
-    let mut outcome = Ok(());
+    let mut outcome = with_timeout(4 * TIME_LIMIT, clean_pending_lists(pool)).await;
     for (partition, index) in with_timeout(TIME_LIMIT, missing_indexes(pool)).await? {
         if !with_timeout(
             TIME_LIMIT,
@@ -93,6 +94,31 @@ async fn index_days(pool: &PgPool) -> sqlx::Result<()> {
     outcome
 }
 
+/// Cleans the pending lists of yesterday and today. Older days get few writes, and are left to autovacuum.
+async fn clean_pending_lists(pool: &PgPool) -> sqlx::Result<()> {
+    let mut conn = single(pool).await?;
+    let today = partitions::now(&mut conn).await?.date_naive();
+    let mut recent = days::partitions(&mut conn).await?;
+    recent
+        .retain(|partition| partition.needs_cleaning() && (today - partition.day).num_days() <= 1);
+    drop(conn);
+
+    for partition in &recent {
+        let mut tx = begin(pool).await?;
+        session::set_statement_timeout(&mut tx, TIME_LIMIT).await?;
+        let cleaned = partition.clean_pending_list(&mut tx).await;
+        match cleaned.as_ref().err().and_then(ErrorClass::from_error) {
+            // Another gateway or autovacuum is cleaning it, or the next round has to go on.
+            Some(ErrorClass::Locked | ErrorClass::Canceled) => {}
+            _ => cleaned?,
+        }
+        // Cleaning is not transactional, so this undoes nothing.
+        tx.rollback().await?;
+    }
+    Ok(())
+}
+
+/// An open day may lack only its index of terms, which it does if an earlier release has created it.
 async fn missing_indexes(pool: &PgPool) -> sqlx::Result<Vec<(Partition, Index)>> {
     let mut conn = single(pool).await?;
     let now = partitions::now(&mut conn).await?;
@@ -100,13 +126,10 @@ async fn missing_indexes(pool: &PgPool) -> sqlx::Result<Vec<(Partition, Index)>>
         .checked_sub_signed(TimeDelta::from_std(CLOSED_AFTER).unwrap_or_default())
         .unwrap_or(now)
         .date_naive();
-    let closed = days::partitions(&mut conn)
-        .await?
-        .into_iter()
-        .rev()
-        .filter(|partition| partition.day < open);
-    let all = closed.flat_map(|partition| Index::ALL.map(|index| (partition.clone(), index)));
+    let newest_first = days::partitions(&mut conn).await?.into_iter().rev();
+    let all = newest_first.flat_map(|partition| Index::ALL.map(|index| (partition.clone(), index)));
     Ok(all
+        .filter(|(partition, index)| partition.day < open || *index == Index::Terms)
         .filter(|(partition, index)| partition.lacks(*index))
         .collect())
 }
@@ -185,4 +208,102 @@ async fn check(pool: &PgPool, due: &Due) -> sqlx::Result<()> {
 /// Pauses for as long as the work since `began` took, so that catching up leaves the database time for recording.
 async fn throttle(began: Instant) {
     sleep(began.elapsed().min(POLL_INTERVAL)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use hookgate_store::sql::search::lookup::{self, Prefilter, SearchHint};
+    use hookgate_store::sql::search::scan::{Order, Range};
+    use hookgate_store::sql::sql;
+    use hookgate_testkit::postgres::database;
+    use sqlx::{AssertSqlSafe, Executor as _};
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// Stores 30,000 deliveries of today, and returns their partition. Delivery `n` has the event id `evt_n` and the key
+    /// `key_{n/2}`. Delivery 15,000 also has a second event, and 15,002 has a handler's key.
+    async fn fill_today(pool: &PgPool) -> String {
+        let query = r#"
+            with new as (
+                insert into hookgate.deliveries (retention, id, source, received_at, method, target, headers, body, secret,
+                                                 provider_id, ordering_key, batch, handler_keys)
+                select 'standard', rpad(lpad(to_hex(midnight + n), 12, '0'), 32, '0')::uuid, 1, now(), 'POST', '/', '', '', 0,
+                       'evt_' || n, 'key_' || n / 2,
+                       case n when 15000 then '[{"id": "evt_15000"}, {"id": "second"}]'::jsonb end,
+                       case n when 15002 then '{"place": ["own"]}'::jsonb end
+                  from generate_series(1, 30000) n,
+                       (select extract(epoch from date_trunc('day', now(), 'UTC'))::bigint * 1000 as midnight) today
+                returning tableoid
+            )
+            select min(tableoid)::regclass::text from new"#;
+        sqlx::query_scalar(query).fetch_one(pool).await.unwrap()
+    }
+
+    /// Checks that searches find their deliveries, and read little more than the 5,000 nearest, which are counted and then
+    /// scanned.
+    async fn assert_searches_use_the_index(pool: &PgPool) {
+        let rows_read =
+            "select sum(seq_tup_read + idx_tup_fetch)::bigint from pg_stat_xact_user_tables";
+        let all = Range::below(Uuid::nil(), Uuid::max());
+        let mut tx = pool.begin().await.unwrap();
+        ordering_keys::without_jit(&mut tx).await.unwrap();
+
+        for (term, matches) in [
+            ("evt_14000", 1),
+            ("key_7000", 2),
+            ("second", 1),
+            ("own", 1),
+            ("unknown", 0),
+        ] {
+            for order in [Order::NewestFirst, Order::OldestFirst] {
+                let prefilter = Prefilter {
+                    hint: SearchHint::new(None, Some(term), None),
+                    sources: None,
+                };
+                let before: i64 = sql!(rows_read).value(&mut tx).await.unwrap();
+                let window = lookup::window(&mut tx, &prefilter, (all, order), 100)
+                    .await
+                    .unwrap();
+                let after: i64 = sql!(rows_read).value(&mut tx).await.unwrap();
+
+                assert_eq!(
+                    (window.listed().len(), window.end),
+                    (matches, None),
+                    "{term}"
+                );
+                assert!(after - before < 12_000, "{term}: {} rows", after - before);
+            }
+        }
+        tx.rollback().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn todays_deliveries_are_indexed_as_they_are_stored() {
+        let database = database().await;
+        let pool = database.pool().await;
+        let table = fill_today(&pool).await;
+        assert_searches_use_the_index(&pool).await;
+
+        index_days(&pool).await.unwrap();
+        let clean = AssertSqlSafe(format!("select gin_clean_pending_list('{table}_terms')"));
+        let pending_pages: i64 = sqlx::query_scalar(clean).fetch_one(&pool).await.unwrap();
+        assert_eq!(pending_pages, 0);
+        assert_searches_use_the_index(&pool).await;
+    }
+
+    #[tokio::test]
+    async fn an_open_day_of_an_earlier_release_gets_only_its_index_of_terms() {
+        let database = database().await;
+        let pool = database.pool().await;
+        let table = fill_today(&pool).await;
+        pool.execute(AssertSqlSafe(format!("drop index {table}_terms")))
+            .await
+            .unwrap();
+
+        let missing = missing_indexes(&pool).await.unwrap();
+        assert!(matches!(missing[..], [(_, Index::Terms)]), "{missing:?}");
+        index_days(&pool).await.unwrap();
+        assert_searches_use_the_index(&pool).await;
+    }
 }

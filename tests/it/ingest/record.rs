@@ -10,7 +10,7 @@ use crate::support::postgres::{database, server_of_its_own};
 use crate::support::recording_handler::recording_handler;
 
 const TUPLES: i64 = 4;
-const INDEX_ENTRIES: i64 = 6;
+const INDEX_ENTRIES: i64 = 7;
 /// The WAL budget per delivery, which normally needs about 2.3 kB. A full-page image per delivery, or a second copy of
 /// the body, would exceed the budget.
 const WAL_BYTES: i64 = 4096;
@@ -193,7 +193,7 @@ async fn cost(order: Order, known: bool) -> (Written, i64) {
 
 #[tokio::test]
 #[ignore = "slow: .ci/long slow"]
-async fn one_delivery_for_one_handler_costs_at_most_four_tuples_and_six_index_entries() {
+async fn one_delivery_for_one_handler_costs_at_most_four_tuples_and_seven_index_entries() {
     let cases = [
         (
             "unordered",
@@ -201,7 +201,7 @@ async fn one_delivery_for_one_handler_costs_at_most_four_tuples_and_six_index_en
             false,
             Written {
                 tuples: 3,
-                index_entries: 4,
+                index_entries: 5,
             },
         ),
         (
@@ -210,7 +210,7 @@ async fn one_delivery_for_one_handler_costs_at_most_four_tuples_and_six_index_en
             false,
             Written {
                 tuples: 4,
-                index_entries: 6,
+                index_entries: 7,
             },
         ),
         // The lane's row is updated in place, so its indexes do not change.
@@ -220,7 +220,7 @@ async fn one_delivery_for_one_handler_costs_at_most_four_tuples_and_six_index_en
             true,
             Written {
                 tuples: 4,
-                index_entries: 4,
+                index_entries: 5,
             },
         ),
     ];

@@ -18,7 +18,7 @@ pub(super) const DEAD: i64 = 20;
 
 /// SQL: today, in UTC.
 const TODAY: &str = "(now() at time zone 'UTC')::date";
-/// SQL condition: the relation `c` is an index that maintenance has built.
+/// SQL condition: the relation `c` is a search index.
 const IS_BUILT: &str = "c.relname ~ '^(deliveries|attempts)_.*_(terms|sources|statuses|errors)$'";
 
 /// Deliveries are numbered from 0, oldest first. Today has as many as every other day, however early it is.
@@ -119,7 +119,8 @@ impl History {
         let left = format!(
             "select greatest(0, 4 * ($1 - 1 - ({TODAY} - (now() at time zone 'UTC' - interval '7 min')::date))
                                 - (select count(*) from pg_index i join pg_class c on c.oid = i.indexrelid
-                                    where i.indisvalid and {IS_BUILT}))
+                                    where i.indisvalid and {IS_BUILT} and pg_relation_size(i.indrelid) > 0
+                                      and c.relname !~ to_char({TODAY}, 'YYYYMMDD')))
                     + (select case when count(*) = 0 then 1000 else count(*) filter (where basis = '') end
                          from hookgate.summed_hours)"
         );
@@ -154,11 +155,11 @@ impl History {
         Ok(bytes / self.deliveries() as f64)
     }
 
-    /// Drops yesterday's indexes, so that the next gateway builds them as it would after midnight.
+    /// Drops yesterday's indexes apart from that of terms, so that the next gateway builds them as it would after midnight.
     pub(super) async fn undo_yesterday(self, pool: &PgPool) -> Result<(), BoxError> {
         let statement = format!(
             "do $$ begin
-                 execute format('drop index if exists hookgate.deliveries_%1$s_terms, hookgate.deliveries_%1$s_sources,
+                 execute format('drop index if exists hookgate.deliveries_%1$s_sources,
                                                       hookgate.attempts_%1$s_statuses, hookgate.attempts_%1$s_errors',
                                 'standard_' || to_char({TODAY} - 1, 'YYYYMMDD'));
              end $$"

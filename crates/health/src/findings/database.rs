@@ -55,7 +55,7 @@ pub(super) async fn maintenance(conn: &mut PgConnection) -> sqlx::Result<Vec<Fin
                 "New partitions can't be created, and webhooks will fail when the existing ones run out"
             }
             "days" => "Expired deliveries can't be deleted",
-            "indexes" => "Past days can't be indexed, so searches are slow",
+            "indexes" => "Deliveries can't be indexed, so searches are slow",
             "sums" => {
                 "Hourly totals can't be computed, so the overview is slow and may be incomplete"
             }

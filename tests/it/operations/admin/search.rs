@@ -172,9 +172,11 @@ impl History {
         id
     }
 
+    /// The number of search indexes on the deliveries of its two days.
     async fn indexes(&self) -> i64 {
         let valid = "select count(*) from pg_index i join pg_class c on c.oid = i.indexrelid
-                      where i.indisvalid and c.relname ~ '^deliveries_.*_(terms|sources)$'";
+                      where i.indisvalid and c.relname ~ '^deliveries_.*_(terms|sources)$'
+                        and substring(c.relname from '[0-9]{8}')::date < (now() at time zone 'UTC')::date - 1";
         number(self.pool(), valid).await
     }
 

@@ -7,6 +7,7 @@ use chrono::{DateTime, Days, NaiveDate, Utc};
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
+use crate::sql::search::days::create_terms_index_sql;
 use crate::sql::sql;
 
 /// The partitioned tables.
@@ -129,6 +130,11 @@ pub async fn create_for_classes(
                 ),
             ] {
                 sql!(AssertSqlSafe(statement)).run(conn).await?;
+            }
+            if parent == "deliveries" {
+                sql!(AssertSqlSafe(create_terms_index_sql(&partition)))
+                    .run(conn)
+                    .await?;
             }
         }
     }

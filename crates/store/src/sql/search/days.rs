@@ -1,7 +1,8 @@
-//! Lists the daily partitions of `deliveries` and `attempts`, and gives closed days the indexes that would slow down recording.
+//! Lists the daily partitions of `deliveries` and `attempts`, and defines their search indexes.
 //!
-//! The indexes belong to the partitions, not to their parent, so a new day has none. Postgres keeps them current when a
-//! closed day gets a late delivery, a restore or an erasure, and they go with the partition.
+//! The indexes belong to the partitions, not to their parent. A new day has only the index of terms, and gets those that
+//! would slow down recording once it is closed. Postgres keeps them current when a closed day gets a late delivery, a
+//! restore or an erasure, and they go with the partition.
 
 use std::time::Duration;
 
@@ -20,10 +21,10 @@ pub(super) const MIN_INDEXED_BYTES: i64 = 256 << 10;
 pub(super) const TERMS: &str =
     "hookgate.search_terms(provider_id, ordering_key, batch, handler_keys)";
 
-/// An index of a closed day.
+/// A search index of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Index {
-    /// By event ids and ordering keys.
+    /// By event ids and ordering keys. It is created with the partition.
     Terms,
     Sources,
     /// Attempts by the status of their answer.
@@ -53,15 +54,25 @@ impl Index {
 
     fn definition(self) -> String {
         match self {
-            // Every search would have to read the list of pending entries:
+            // An insert only appends to the index's pending list, which `clean_pending_list` merges later.
+            // The limit is the highest that every platform accepts, because the insert that exceeds it has to do that:
             // <https://www.postgresql.org/docs/current/gin.html#GIN-FAST-UPDATE>.
-            Self::Terms => format!("using gin ({TERMS}) with (fastupdate = off)"),
+            Self::Terms => format!("using gin ({TERMS}) with (gin_pending_list_limit = 2097151)"),
             Self::Sources => "(source, id)".to_owned(),
             // Equal entries are stored together: <https://www.postgresql.org/docs/15/btree-implementation.html#BTREE-DEDUPLICATION>.
             Self::Statuses => "(status) where status is not null".to_owned(),
             Self::Errors => "(delivery) where error is not null".to_owned(),
         }
     }
+}
+
+/// The statement that gives a new, empty partition of `deliveries` its index of terms.
+pub(crate) fn create_terms_index_sql(table: &str) -> String {
+    format!(
+        "create index if not exists {table}_{} on hookgate.{table} {}",
+        Index::Terms.suffix(),
+        Index::Terms.definition()
+    )
 }
 
 /// An attached partition that is not empty.
@@ -99,6 +110,17 @@ impl Partition {
     /// Whether it is large enough for this index, and does not have it.
     pub fn lacks(&self, index: Index) -> bool {
         self.parent == index.parent() && self.bytes >= MIN_INDEXED_BYTES && !self.has(index)
+    }
+
+    /// Whether it has an index of terms, and is large enough for that index's pending list to slow down searches.
+    pub fn needs_cleaning(&self) -> bool {
+        self.bytes >= MIN_INDEXED_BYTES && self.has(Index::Terms)
+    }
+
+    /// Merges the pending list into its index of terms. Every search has to read that list in full.
+    pub async fn clean_pending_list(&self, conn: &mut PgConnection) -> sqlx::Result<()> {
+        let query = "select gin_clean_pending_list(to_regclass('hookgate.' || $1))";
+        sql!(query, self.name_of(Index::Terms)).run(conn).await
     }
 
     /// Builds the index, and first drops what an interrupted build has left. Must run outside a transaction. Neither
