@@ -1,8 +1,9 @@
 //! Lets the background tasks skip the health checks while their result can't have changed.
 //!
 //! Collecting all findings takes about a hundred statements. Instead, a task first runs the one in `changes.sql`, which
-//! hashes the rows that the checks read. If neither that hash nor this process's own state has changed, the task keeps
-//! its previous result. `hookgate status` does not use this, and always runs every check.
+//! hashes the rows that the checks read, and `backlog.sql` if there are jobs. If neither those hashes nor this process's
+//! own state has changed, the task keeps its previous result. `hookgate status` does not use this, and always runs every
+//! check.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +13,11 @@ use hookgate_store::database::{
     read_row, single, with_poll_timeout, without_release_checks, without_rows,
 };
 use hookgate_store::sql::config::processes::RUNNING;
+use hookgate_store::sql::queue::scan_cache::{QUEUE_VERSION, ScanCache};
 use hookgate_store::sql::queue::workers;
 use hookgate_store::sql::search::MAX_EXAMINED_ROWS;
 use hookgate_store::sql::sql;
-use sqlx::{AssertSqlSafe, FromRow};
+use sqlx::{AssertSqlSafe, FromRow, PgPool};
 
 use crate::findings::{self, Finding};
 use crate::readiness::Vitals;
@@ -38,6 +40,7 @@ pub struct ChangeDetector {
     query: String,
     is_first_run: bool,
     has_jobs: bool,
+    backlog: ScanCache<Backlog>,
     /// The inputs that were read before the current run of the checks.
     current: Option<Inputs>,
     /// The inputs and time of the last run, if its result can be kept.
@@ -48,6 +51,7 @@ pub struct ChangeDetector {
 #[derive(Debug, PartialEq)]
 struct Inputs {
     database_hash: i64,
+    backlog_hash: Option<i64>,
     has_failed_or_held_jobs: bool,
     local_findings: Vec<Finding>,
     unquarantined_requests: Vec<(String, &'static str)>,
@@ -57,8 +61,20 @@ struct Inputs {
 #[derive(Debug, FromRow)]
 struct DatabaseState {
     has_jobs: bool,
-    has_failed_or_held_jobs: bool,
+    has_dead_jobs: bool,
+    queue_version: Option<i64>,
     hash: Option<i64>,
+}
+
+/// The result of `backlog.sql`.
+#[derive(Debug, Clone, Default, FromRow)]
+struct Backlog {
+    has_failed_or_held_jobs: bool,
+    has_overdue_jobs: bool,
+    /// `None` if no job is failing, held or dead.
+    hash: Option<i64>,
+    /// After how long the other fields may change with time alone.
+    valid_seconds: f64,
 }
 
 impl ChangeDetector {
@@ -70,6 +86,7 @@ impl ChangeDetector {
             for_alerts = purpose == Purpose::Alerts,
             for_gauges = purpose == Purpose::Gauges,
             running = RUNNING,
+            queue_version = QUEUE_VERSION,
             max_examined_rows = MAX_EXAMINED_ROWS,
             count_workers = workers::count_alive_sql(&lease.as_millis().to_string()),
         );
@@ -77,6 +94,7 @@ impl ChangeDetector {
             query,
             is_first_run: true,
             has_jobs: false,
+            backlog: ScanCache::default(),
             current: None,
             checked: None,
         }
@@ -105,7 +123,7 @@ impl ChangeDetector {
     }
 
     /// Allows later runs to be skipped, unless a finding needs attention: its alert may be delayed, and it may expire.
-    /// Dead, held and retrying jobs are an exception. They often stay for days, so `changes.sql` tracks their timing.
+    /// Dead, held and retrying jobs are an exception. They often stay for days, so `backlog.sql` tracks their timing.
     pub fn record_result(&mut self, findings: &[Finding]) {
         let Some(inputs) = self.current.take() else {
             return;
@@ -131,10 +149,9 @@ impl ChangeDetector {
             return None;
         }
 
-        let statement = sql!(AssertSqlSafe(self.query.clone()));
-        let row = with_poll_timeout(read_row(&vitals.pool, statement)).await;
-        let state = match row.and_then(|row| DatabaseState::from_row(&row)) {
-            Ok(state) => state,
+        let (database_hash, backlog) = match with_poll_timeout(self.read_hashes(&vitals.pool)).await
+        {
+            Ok(hashes) => hashes?,
             // The checks report what is wrong.
             Err(error) => {
                 let error = without_rows(&error);
@@ -142,8 +159,6 @@ impl ChangeDetector {
                 return None;
             }
         };
-
-        self.has_jobs = state.has_jobs;
 
         let has_silent_source = without_release_checks(has_silent_source(vitals));
         if with_poll_timeout(has_silent_source).await.unwrap_or(true) {
@@ -153,11 +168,34 @@ impl ChangeDetector {
         let receiving = &vitals.receiving;
         let an_hour_ago = Utc::now() - TimeDelta::hours(1);
         Some(Inputs {
-            database_hash: state.hash?,
-            has_failed_or_held_jobs: state.has_failed_or_held_jobs,
+            database_hash,
+            backlog_hash: backlog.hash,
+            has_failed_or_held_jobs: backlog.has_failed_or_held_jobs,
             local_findings: findings::local(receiving),
             unquarantined_requests: receiving.refused_and_not_kept(an_hour_ago),
         })
+    }
+
+    /// Returns `None` while the findings can change with time alone.
+    async fn read_hashes(&mut self, pool: &PgPool) -> sqlx::Result<Option<(i64, Backlog)>> {
+        let row = read_row(pool, sql!(AssertSqlSafe(self.query.clone()))).await?;
+        let state = DatabaseState::from_row(&row)?;
+        self.has_jobs = state.has_jobs;
+        let Some(hash) = state.hash else {
+            return Ok(None);
+        };
+
+        let backlog = match self.backlog.get(state.queue_version) {
+            _ if !state.has_jobs && !state.has_dead_jobs => Backlog::default(),
+            Some((backlog, age)) if age.as_secs_f64() < backlog.valid_seconds => backlog,
+            _ => {
+                let row = read_row(pool, sql!(include_str!("backlog.sql"))).await?;
+                let backlog = Backlog::from_row(&row)?;
+                self.backlog.store(&backlog);
+                backlog
+            }
+        };
+        Ok((!backlog.has_overdue_jobs).then_some((hash, backlog)))
     }
 }
 

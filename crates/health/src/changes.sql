@@ -1,5 +1,5 @@
 -- Hashes the state that findings and gauges depend on. The hash is null while they can change with time alone.
--- An ordinary webhook whose jobs succeed does not change it, and neither does a job while it waits for a retry or an approval.
+-- An ordinary webhook whose jobs succeed does not change it. Unfinished and dead jobs are left to backlog.sql.
 --
 -- changes.rs fills in the names in braces. `xmin` changes whenever a row is updated. For tables that an idle gateway
 -- updates too, the relevant columns are listed instead.
@@ -7,16 +7,14 @@ with recent_deliveries as materialized (
     select id, source, event_type, events, conflict_with, filtered
       from hookgate.deliveries order by id desc limit {max_examined_rows}
 ), job_summary as materialized (
-    select exists (select from hookgate.jobs) as has_jobs,
-           exists (select from hookgate.jobs where state = 'held' or failures > 0 or failing_since is not null) as has_failed_or_held_jobs
+    select exists (select from hookgate.jobs) as has_jobs, (select max(died_at) from hookgate.dead) as last_died_at
 )
-select has_jobs, has_failed_or_held_jobs, case
+select has_jobs, last_died_at is not null as has_dead_jobs, {queue_version} as queue_version, case
     -- Workers store each outage within seconds of its beginning.
     when exists (select from hookgate.streaks where down_at is not null and caught_up_at is null)
-      or exists (select from hookgate.jobs where state <> 'held' and due < now() - interval '1 minute')
       or has_jobs and exists (select from hookgate.handlers where unserved_since is not null)
       or exists (select from hookgate.outbox)
-      or exists (select from hookgate.dead where died_at > now() - interval '1 minute')
+      or last_died_at > now() - interval '1 minute'
       or exists (select from hookgate.breakers where state <> 'closed')
       or exists (select from hookgate.missing_events where gap is null)
       or exists (select from hookgate.proxy_holds where decision is null)
@@ -86,13 +84,6 @@ select has_jobs, has_failed_or_held_jobs, case
                  and last_at < now() - greatest(3 * gap, 600) * interval '1 second'),
 
         -- Handlers
-        -- All jobs count here, because findings also report the jobs that a failed one blocks. Another attempt of a failing
-        -- job changes nothing, until it has been failing for five minutes, or has failed five times in 30 minutes or more.
-        (select (count(*), sum(xmin::text::bigint) filter (where state = 'held' or failures = 0),
-                 count(*) filter (where failing_since < now() - interval '5 minutes'),
-                 count(*) filter (where failures >= 5 and failing_since < now() - interval '30 minutes'))
-           from hookgate.jobs where has_failed_or_held_jobs),
-        (select (count(*), max(died_at)) from hookgate.dead where redriven_to is null and not erased and dismissed_at is null),
         array(select xmin from hookgate.lanes where state in ('halted', 'paused')),
         (select max(told_at) from hookgate.open_calls),
         (select (max(doubted_at), max(incident_recovered_at)) from hookgate.streaks),

@@ -30,9 +30,10 @@ use hookgate_base::Startup;
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::supervisor::Supervisor;
 use hookgate_deliver::recovery::rescue::{self, Contact};
-use hookgate_store::database::{Pools, query, single, with_timeout, without_release_checks};
+use hookgate_store::database::{Pools, single, with_timeout, without_release_checks};
 use hookgate_store::outage;
 use hookgate_store::poller::{Poller, WorkFlag};
+use hookgate_store::sql::queue::scan_cache::ScanCache;
 use hookgate_store::sql::queue::{history, unserved};
 use sqlx::PgPool;
 use tokio::sync::{Mutex, Notify};
@@ -144,17 +145,19 @@ async fn follow_clock(pool: &PgPool, poller: &Poller, lease: Duration) {
 
 /// Samples the backlog for the dashboard's charts. Every role does this, because the backlog also grows without workers.
 pub async fn sample_backlog(pool: PgPool, poller: Poller) {
-    every(
-        BACKLOG_SAMPLE_INTERVAL,
-        (&poller, &[WorkFlag::Jobs]),
-        "backlog",
-        || without_release_checks(store_backlog_sample(&pool)),
-    )
-    .await;
-}
-
-async fn store_backlog_sample(pool: &PgPool) -> sqlx::Result<()> {
-    query(pool, async |conn| history::sample_backlog(conn).await).await
+    let mut cache = ScanCache::default();
+    loop {
+        let began = Instant::now();
+        let sampling = async {
+            let mut conn = single(&pool).await?;
+            history::sample_backlog(&mut conn, &mut cache).await?;
+            conn.done().await
+        };
+        noted("backlog", without_release_checks(sampling)).await;
+        poller
+            .wait_for_next_run(&[WorkFlag::Jobs], began, BACKLOG_SAMPLE_INTERVAL)
+            .await;
+    }
 }
 
 /// Starts the slow tasks: partitions, retention, archiving and search indexes. Each of them can be interrupted safely.

@@ -125,7 +125,9 @@ async fn samples_and_response_times_add_up_and_expire() {
 
     // All statements of a transaction write to the same intervals.
     let mut tx = pool.begin().await.unwrap();
-    history::sample_backlog(&mut tx).await.unwrap();
+    history::sample_backlog(&mut tx, &mut Default::default())
+        .await
+        .unwrap();
     let [short, long] = [vec![1], vec![2, 0, 3]].map(|counts| history::Attempts {
         response_times: Histogram(counts),
         ..Default::default()

@@ -10,9 +10,11 @@ use hookgate_config::findings::IncidentKind;
 use hookgate_health::changes::{ChangeDetector, Purpose};
 use hookgate_operations::deliveries::api::JobState;
 use hookgate_operations::traffic;
+use hookgate_operations::traffic::sql::Unfinished;
 use hookgate_repair::report::{self, Which};
 use hookgate_store::database::{with_poll_timeout, without_rows};
 use hookgate_store::outage;
+use hookgate_store::sql::queue::scan_cache::{self, ScanCache};
 use hookgate_store::sql::queue::{breakers, lanes, pauses, unserved, workers};
 use hookgate_store::sql::system::session::{self, OldestSnapshot};
 use hookgate_telemetry as telemetry;
@@ -78,6 +80,7 @@ struct Sampler {
     health: Vec<(Series, f64)>,
     /// Whether the last sample found unfinished jobs. If so, another is needed to bring their gauges back to zero.
     shows_jobs: bool,
+    job_counts: ScanCache<JobCounts>,
     /// The database session that the last warning about an old snapshot named. It is kept to avoid repeating the
     /// warning.
     warned_holder: Option<String>,
@@ -113,7 +116,12 @@ impl Sampler {
     ) -> sqlx::Result<()> {
         if !changes.needs_check(&status::health::vitals(operator)).await {
             if changes.has_jobs() || self.shows_jobs {
-                let gauges = read_gauges(&mut *operator.read().await?, operator.lease).await?;
+                let gauges = read_gauges(
+                    &mut *operator.read().await?,
+                    operator.lease,
+                    &mut self.job_counts,
+                )
+                .await?;
                 self.show_with_health(gauges);
             }
             return Ok(());
@@ -122,7 +130,7 @@ impl Sampler {
         let mut read = None;
         let gauges = async {
             let mut reading = operator.read().await?;
-            let found = read_gauges(&mut reading, operator.lease).await?;
+            let found = read_gauges(&mut reading, operator.lease, &mut self.job_counts).await?;
             read = Some((found, session::oldest_snapshot(&mut reading).await?));
             Ok::<_, sqlx::Error>(reading)
         };
@@ -215,7 +223,40 @@ impl Sampler {
     }
 }
 
-async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<Vec<(Series, f64)>> {
+/// The counts that take a scan of the backlog.
+#[derive(Debug, Clone)]
+struct JobCounts {
+    unfinished: Vec<Unfinished>,
+    dead: Vec<(String, i64, i64)>,
+    lanes: Vec<(String, i64)>,
+}
+
+async fn count_jobs(
+    conn: &mut PgConnection,
+    cache: &mut ScanCache<JobCounts>,
+) -> sqlx::Result<JobCounts> {
+    let version = scan_cache::queue_version(conn).await?;
+    if let Some((mut counts, age)) = cache.get(version) {
+        for row in &mut counts.unfinished {
+            row.overdue_seconds += age.as_secs_f64();
+        }
+        return Ok(counts);
+    }
+
+    let counts = JobCounts {
+        unfinished: traffic::sql::unfinished(conn).await?,
+        dead: traffic::sql::dead(conn).await?,
+        lanes: lanes::count_by_state(conn).await?,
+    };
+    cache.store(&counts);
+    Ok(counts)
+}
+
+async fn read_gauges(
+    conn: &mut PgConnection,
+    lease: Duration,
+    cache: &mut ScanCache<JobCounts>,
+) -> sqlx::Result<Vec<(Series, f64)>> {
     let mut found = Vec::new();
     let mut show = |metric, labels: &[(&'static str, &str)], value| {
         let labels = labels
@@ -226,8 +267,8 @@ async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<V
     };
     let unserved = unserved::names(conn).await?;
     let mut waiting: BTreeMap<&str, i64> = BTreeMap::new();
-    let rows = traffic::sql::unfinished(conn).await?;
-    for row in &rows {
+    let counts = count_jobs(conn, cache).await?;
+    for row in &counts.unfinished {
         if unserved.contains(&row.handler) {
             *waiting.entry(&row.handler).or_default() += row.jobs;
         }
@@ -263,10 +304,10 @@ async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<V
         show(telemetry::PAUSED, &[("scope", scope)], count as f64);
     }
 
-    for (handler, jobs, _) in traffic::sql::dead(conn).await? {
+    for (handler, jobs, _) in counts.dead {
         show(telemetry::DEAD, &[("handler", &handler)], jobs as f64);
     }
-    for (state, count) in lanes::count_by_state(conn).await? {
+    for (state, count) in counts.lanes {
         show(telemetry::LANES, &[("state", &state)], count as f64);
     }
 

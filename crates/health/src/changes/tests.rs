@@ -2,8 +2,10 @@ use std::sync::Arc;
 
 use hookgate_base::Startup;
 use hookgate_receive::rejected::release::Receiving;
+use hookgate_store::sql::queue::history;
+use hookgate_store::sql::queue::scan_cache::queue_version;
 use hookgate_testkit::postgres::database;
-use sqlx::{Executor as _, PgPool};
+use sqlx::{Connection as _, Executor as _, PgConnection, PgPool};
 
 use super::*;
 
@@ -206,6 +208,86 @@ async fn a_job_that_waits_for_a_retry_or_an_approval_causes_no_checks() {
     let hold = "update hookgate.jobs set state = 'held', failing_since = null, due = now() - interval '1 day'";
     assert!(!repeats_checks(&pool, hold, &held).await);
     assert!(causes_check(&pool, "delete from hookgate.jobs").await);
+}
+
+#[tokio::test]
+async fn a_paused_job_causes_checks_only_once_it_has_waited_for_a_day() {
+    let pool = new_pool().await;
+    pool.execute(HANDLERS).await.unwrap();
+    pool.execute(NEW_JOB).await.unwrap();
+
+    for (is_paused, wait, is_checked) in [
+        (false, "1 hour", true),
+        (true, "1 hour", false),
+        (true, "25 hours", true),
+    ] {
+        let change = format!(
+            "update hookgate.subscriptions set paused = {is_paused};
+             update hookgate.jobs set due = now() - interval '{wait}'"
+        );
+        assert_eq!(
+            repeats_checks(&pool, &change, &[]).await,
+            is_checked,
+            "{change}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_large_backlog_is_scanned_again_only_after_a_write() {
+    let options = database().await.options().options([("jit", "off")]);
+    let backlog = "
+        insert into hookgate.jobs (delivery, event, subscription, run, retention, class, state, due, failures)
+        select gen_random_uuid(), 0, 1, 0, 'standard', 1, 'waiting', now() + '1 hour', 1 from generate_series(1, 10000)";
+    let pool = PgPool::connect_with(options.clone()).await.unwrap();
+    let mut detector = ChangeDetector::new(Purpose::Gauges, LEASE);
+    let mut cache = ScanCache::default();
+    let mut last_hash = None;
+
+    for change in [
+        format!("{HANDLERS}; {backlog}"),
+        "update hookgate.jobs set state = 'held'".to_owned(),
+    ] {
+        // A session reports its writes at the latest when it ends.
+        let mut writer = PgConnection::connect_with(&options).await.unwrap();
+        writer.execute(AssertSqlSafe(change)).await.unwrap();
+        writer.close().await.unwrap();
+
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            let (_, backlog) = detector.read_hashes(&pool).await.unwrap().unwrap();
+            let version = queue_version(&mut pool.acquire().await.unwrap())
+                .await
+                .unwrap();
+            if backlog.hash != last_hash && detector.backlog.get(version).is_some() {
+                last_hash = backlog.hash;
+                break;
+            }
+            assert!(Instant::now() < deadline, "the new summary is not cached");
+        }
+
+        // The statistics do not change within a transaction.
+        let mut tx = pool.begin().await.unwrap();
+        let before = job_rows_read(&mut tx).await;
+        for _ in 0..10 {
+            tx.execute(AssertSqlSafe(detector.query.clone()))
+                .await
+                .unwrap();
+            tx.execute("delete from hookgate.handler_history")
+                .await
+                .unwrap();
+            history::sample_backlog(&mut tx, &mut cache).await.unwrap();
+        }
+        let read = job_rows_read(&mut tx).await - before;
+        assert!(read < 21_000, "more than two scans: {read} rows");
+        let sampled = sql!("select max(pending) from hookgate.handler_history");
+        assert_eq!(sampled.value::<i64>(&mut tx).await.unwrap(), 10_000);
+    }
+}
+
+async fn job_rows_read(conn: &mut PgConnection) -> i64 {
+    let query = "select seq_tup_read + idx_tup_fetch from pg_stat_xact_user_tables where relid = 'hookgate.jobs'::regclass";
+    sql!(query).value(conn).await.unwrap()
 }
 
 #[tokio::test]

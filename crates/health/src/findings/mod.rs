@@ -1,7 +1,8 @@
 //! Answers "what needs attention" for the API, `status`, the dashboard, the metrics and the alert events.
 //!
 //! To add a kind of finding, declare it in [`kinds`], write a function like those in `sources.rs`, and add a line to
-//! `run_checks`. Add the rows that it reads to `changes.sql`, or an idle gateway will be slow to alert about it.
+//! `run_checks`. Add the rows that it reads to `changes.sql` or `backlog.sql`, or an idle gateway will be slow to
+//! alert about it.
 
 mod backfills;
 mod conditions;

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use sqlx::types::Json;
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
+use super::scan_cache::{QUEUE_VERSION, ScanCache};
 use crate::handler_state::outage::FirstAttempts;
 use crate::histogram::Histogram;
 use crate::sql::sql;
@@ -19,38 +20,75 @@ pub const GRAINS: [i32; 3] = [15, 60, 3600];
 /// How many hours each of the [`GRAINS`] is kept. That is at most 5,160 rows for each handler.
 const RETENTION_HOURS: [i32; 3] = [6, 2 * 24, 35 * 24];
 
+/// The unfinished jobs of a handler, or of all handlers if its id is 0.
+#[derive(Debug, Clone, FromRow)]
+pub struct Backlog {
+    handler: i32,
+    pending: i64,
+    /// The time from which the oldest job's age counts.
+    oldest: DateTime<Utc>,
+}
+
 /// Stores each handler's backlog, unless a gateway has already done that in the current interval of the shortest grain.
-///
+pub async fn sample_backlog(
+    conn: &mut PgConnection,
+    cache: &mut ScanCache<Vec<Backlog>>,
+) -> sqlx::Result<()> {
+    let query = format!(
+        "select {QUEUE_VERSION},
+                exists (select from hookgate.handler_history
+                         where grain = $1 and handler = 0 and pending > 0
+                           and at = date_bin($1 * interval '1 second', now(), 'epoch'))"
+    );
+    let (version, is_sampled): (Option<i64>, bool) =
+        sql!(AssertSqlSafe(query), GRAINS[0]).one(conn).await?;
+    if is_sampled {
+        return Ok(());
+    }
+
+    let backlogs = match cache.get(version) {
+        Some((backlogs, _)) => backlogs,
+        None => {
+            let backlogs = scan_backlogs(conn).await?;
+            cache.store(&backlogs);
+            backlogs
+        }
+    };
+
+    let query = "\
+         insert into hookgate.handler_history as h (grain, at, handler, pending, oldest_seconds)
+         select grain, date_bin(grain * interval '1 second', now(), 'epoch'), handler, pending,
+                greatest(extract(epoch from now() - oldest), 0)
+           from unnest($1::int[]) as grain, unnest($2::int[], $3::bigint[], $4::timestamptz[]) as b (handler, pending, oldest)
+          order by 1, 2, 3
+             on conflict (grain, at, handler) do update
+            set pending = greatest(h.pending, excluded.pending),
+                oldest_seconds = greatest(h.oldest_seconds, excluded.oldest_seconds)";
+    sql!(query, GRAINS.as_slice())
+        .bind_column(&backlogs, |backlog| backlog.handler)
+        .bind_column(&backlogs, |backlog| backlog.pending)
+        .bind_column(&backlogs, |backlog| backlog.oldest)
+        .run(conn)
+        .await
+}
+
 /// A job's age counts from the receipt of its delivery, which is in the first 48 bits of the delivery's id. A replay may
 /// be of a much older delivery, so its age counts from when it was due.
-pub async fn sample_backlog(conn: &mut PgConnection) -> sqlx::Result<()> {
+async fn scan_backlogs(conn: &mut PgConnection) -> sqlx::Result<Vec<Backlog>> {
     let query = "\
          with by_subscription as (
              select subscription, count(*) as pending,
                     min(delivery::text collate \"C\") filter (where run = 0) as oldest_delivery,
                     min(least(due, failing_since)) filter (where run <> 0) as oldest_replay
-               from hookgate.jobs
-              where not exists (select from hookgate.handler_history
-                                 where grain = $1[1] and handler = 0 and pending > 0
-                                   and at = date_bin($1[1] * interval '1 second', now(), 'epoch'))
-              group by subscription
-         ), by_handler as (
-             select coalesce(u.handler, 0) as handler, sum(j.pending) as pending,
-                    min(least(j.oldest_replay, to_timestamp(
-                        ('x' || left(replace(j.oldest_delivery, '-', ''), 12))::bit(48)::bigint / 1000.0))) as oldest
-               from by_subscription j join hookgate.subscriptions u on u.id = j.subscription
-              group by rollup (u.handler)
-             having count(*) > 0
+               from hookgate.jobs group by subscription
          )
-         insert into hookgate.handler_history as h (grain, at, handler, pending, oldest_seconds)
-         select grain, date_bin(grain * interval '1 second', now(), 'epoch'), handler, pending,
-                greatest(extract(epoch from now() - oldest), 0)
-           from by_handler, unnest($1) as grain
-          order by 1, 2, 3
-             on conflict (grain, at, handler) do update
-            set pending = greatest(h.pending, excluded.pending),
-                oldest_seconds = greatest(h.oldest_seconds, excluded.oldest_seconds)";
-    sql!(query, GRAINS.as_slice()).run(conn).await
+         select coalesce(u.handler, 0) as handler, sum(j.pending)::bigint as pending,
+                min(least(j.oldest_replay, to_timestamp(
+                    ('x' || left(replace(j.oldest_delivery, '-', ''), 12))::bit(48)::bigint / 1000.0))) as oldest
+           from by_subscription j join hookgate.subscriptions u on u.id = j.subscription
+          group by rollup (u.handler)
+         having count(*) > 0";
+    sql!(query).all(conn).await
 }
 
 /// What a handler's attempts add to an interval.

@@ -17,6 +17,7 @@ pub mod pause_ends;
 pub mod pauses;
 pub mod pulled;
 pub mod resumes;
+pub mod scan_cache;
 pub mod streaks;
 pub mod unserved;
 pub mod waiting;
