@@ -237,7 +237,12 @@ mod tests {
                 returning tableoid
             )
             select min(tableoid)::regclass::text from new"#;
-        sqlx::query_scalar(query).fetch_one(pool).await.unwrap()
+        let table: String = sqlx::query_scalar(query).fetch_one(pool).await.unwrap();
+        // Autovacuum does this within a minute of a day's first 50 deliveries.
+        pool.execute(AssertSqlSafe(format!("analyze {table}")))
+            .await
+            .unwrap();
+        table
     }
 
     /// Checks that searches find their deliveries, and read little more than the 5,000 nearest, which are counted and then
