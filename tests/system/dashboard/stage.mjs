@@ -18,6 +18,12 @@ export const tokens = { reader: 'reader-token-of-these-tests', anna: 'operator-t
 const SHELL = '/usr/bin/chromium-headless-shell';
 const BROWSER = process.env.CHROMIUM ?? (existsSync(SHELL) ? SHELL : '/usr/bin/chromium');
 
+export function launchBrowser() {
+  // Chromium's sandbox does not work for root, and CI runs as root.
+  const args = process.getuid() === 0 ? ['--no-sandbox'] : [];
+  return chromium.launch({ executablePath: BROWSER, args });
+}
+
 export class Stage {
   #folder = mkdtempSync(join(tmpdir(), 'hookgate-dashboard-'));
 
@@ -33,9 +39,7 @@ export class Stage {
     const toml = configuration(join(stage.#folder, 'data'), stage.application.url, hasTokens) + more(stage.application.url);
     const env = { ...secrets, READER: tokens.reader, ANNA: tokens.anna, OLGA: tokens.olga, SEALING: randomBytes(32).toString('base64') };
     stage.gateway = await Gateway.run({ binary: process.env.HOOKGATE_BINARY, folder: stage.#folder, toml, env });
-    // Chromium's sandbox does not work for root, and CI runs as root.
-    const args = process.getuid() === 0 ? ['--no-sandbox'] : [];
-    stage.browser = await chromium.launch({ executablePath: BROWSER, args });
+    stage.browser = await launchBrowser();
     return stage;
   }
 

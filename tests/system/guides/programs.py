@@ -73,12 +73,12 @@ def at(place: str) -> Iterator[None]:
         raise Failure(f"{place}: {failure}") from failure
 
 
-def eventually[T](what: str, look: Callable[[], T | None], seconds: int = PATIENCE) -> T:
+def eventually[T](what: str, look: Callable[[], T | None], seconds: int = PATIENCE, pause: float = 0.1) -> T:
     deadline = time.monotonic() + seconds
     while not (found := look()):
         if time.monotonic() > deadline:
             raise Failure(f"timed out waiting for {what}")
-        time.sleep(0.1)
+        time.sleep(pause)
     return found
 
 
