@@ -39,38 +39,38 @@ pub const STATES: [&str; 7] = [
     "unapplied",
 ];
 
-/// Returns SQL that selects up to $2 candidate lanes for the filter's state, in key order after the key $1. `tenant` is the
-/// parameter with the filter's tenant. The lanes of others do not count, so a cursor tells nothing of them.
+/// Returns SQL that selects the keys of up to $2 candidate lanes for the filter's state, in order after the key $1. `tenant`
+/// is the parameter with the filter's tenant. The lanes of others do not count, so a cursor tells nothing of them.
+///
+/// Every past object has an idle lane. So all other lanes are found through their jobs, or through a partial index.
 fn examined(filter: &Filter, tenant: &str) -> String {
-    let key = if filter.state == Some("unapplied") {
-        &tenants::key_sql("dead")
-    } else {
-        "tenant_key"
+    let first_keys = |table: &str, condition: &str, tenant_key: &str| {
+        format!(
+            "(select distinct lane from hookgate.{table} where {condition} and lane > $1 and {} order by lane limit $2)",
+            serves(("subscription", tenant_key), tenant)
+        )
     };
-    let next = format!(
-        "lane > $1 and {} order by lane limit $2",
-        serves(("subscription", key), tenant)
-    );
+    let lanes = |condition: &str| first_keys("lanes", condition, "tenant_key");
+    let with_jobs = |condition: &str| first_keys("jobs", condition, "tenant_key");
+    let stopped = "state in ('halted', 'paused')";
+
     match filter.state {
-        // Halted and paused lanes have an index of their own.
-        Some(state @ ("halted" | "paused")) => {
-            format!(
-                "select * from hookgate.lanes where state in ('halted', 'paused') and state = '{state}' and {next}"
-            )
+        Some(state @ ("halted" | "paused")) => lanes(&format!("{stopped} and state = '{state}'")),
+        Some("blocked") => with_jobs("failing_since is not null"),
+        Some("ready") => with_jobs("true"),
+        Some("claimed") => lanes("worker is not null"),
+        Some("unapplied") => first_keys("dead", "true", &tenants::key_sql("dead")),
+        Some(_) => lanes("true"),
+        None => {
+            let tenant_key = "(select l.tenant_key from hookgate.lanes l where l.lane = dead.lane)";
+            let candidates = [
+                with_jobs("true"),
+                lanes("worker is not null"),
+                lanes(stopped),
+                first_keys("dead", "dismissed_at is null", tenant_key),
+            ];
+            format!("{} order by lane limit $2", candidates.join(" union "))
         }
-        // Failing jobs have an index too, so the many idle lanes of past objects are not read.
-        Some("blocked") => {
-            format!(
-                "select l.* from (select distinct lane from hookgate.jobs where failing_since is not null and {next}) f
-                   join hookgate.lanes l using (lane)"
-            )
-        }
-        Some("unapplied") => {
-            format!(
-                "select l.* from (select distinct lane from hookgate.dead where {next}) d join hookgate.lanes l using (lane)"
-            )
-        }
-        _ => format!("select * from hookgate.lanes where {next}"),
     }
 }
 
@@ -144,7 +144,9 @@ pub(crate) async fn list(
 ) -> sqlx::Result<Vec<Lane>> {
     let dead_head = dead_head();
     let query = format!(
-        "{SELECT} from ({}) l {FROM} left join lateral ({dead_head}) x on true
+        "{SELECT} from ({}) c
+          cross join lateral (select * from hookgate.lanes where lane = c.lane offset 0) l
+          {FROM} left join lateral ({dead_head}) x on true
           where ($3::text is null or h.name = $3)
             and ($4::text is null or s.name = $4 or s.template = (select id from hookgate.sources where name = $4))
             and ($5::text is null or l.label = $5)
@@ -153,7 +155,7 @@ pub(crate) async fn list(
                               else coalesce(v.state = $6, l.state <> 'idle'
                                             or exists (select from hookgate.dead d
                                                         where d.lane = l.lane and d.dismissed_at is null)) end
-          order by l.lane limit $7",
+          order by c.lane limit $7",
         examined(filter, "$8::text")
     );
     ordering_keys::without_jit(&mut *conn).await?;
@@ -186,7 +188,7 @@ pub(crate) async fn nth(
     filter: &Filter,
 ) -> sqlx::Result<Option<Vec<u8>>> {
     let query = format!(
-        "select lane from ({}) l order by lane offset $2 - 1",
+        "select lane from ({}) c order by lane offset $2 - 1",
         examined(filter, "$3::text")
     );
     sql!(AssertSqlSafe(query), after, examine, &filter.tenant)

@@ -432,10 +432,14 @@ async fn a_lane_search_scans_a_limited_number_per_page_and_continues_by_cursor()
            from generate_series(1, 12000) n cross join (select id from hookgate.subscriptions limit 1) u",
     )
     .await;
+    let page = fixture.read("lanes?key=12000").await;
+    assert_eq!(page["items"].as_array().unwrap().len(), 1);
+    assert!(page["next"].is_null(), "idle lanes are not examined");
+
     let (mut pages, mut found, mut cursor) = (0, Vec::new(), String::new());
     loop {
         let page = fixture
-            .read(&format!("lanes?key=12000&cursor={cursor}"))
+            .read(&format!("lanes?state=idle&key=11999&cursor={cursor}"))
             .await;
         pages += 1;
         found.extend(page["items"].as_array().unwrap().clone());
