@@ -258,22 +258,22 @@ impl RedriveStep<'_> {
             .into_iter()
             .collect();
 
-        let mut made = 0;
-        for job in merged(
+        let jobs = merged(
             moves.iter().filter(|m| ended.contains(&m.job.key())),
             &covered,
-        ) {
-            let place = deliveries
-                .get(&job.delivery)
-                .map(|delivery| missed::place(delivery.received_at));
-            made += replays::queue(
-                &mut *tx,
-                &[replays::Queued {
-                    place,
-                    ..replays::Queued::first(&job)
-                }],
-            )
-            .await? as i64;
+        );
+        let queued: Vec<_> = jobs
+            .iter()
+            .map(|job| replays::Queued {
+                place: deliveries
+                    .get(&job.delivery)
+                    .map(|delivery| missed::place(delivery.received_at)),
+                ..replays::Queued::first(job)
+            })
+            .collect();
+        let made = replays::queue(&mut *tx, &queued).await? as i64;
+
+        for job in &jobs {
             let key = JobKey {
                 delivery: job.delivery,
                 event: job.event,
