@@ -61,7 +61,7 @@ pub(super) async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<Dead>> {
                                                      where m.retention = d.retention and m.id = d.delivery), false)
                                      else false end as undoes
                            from hookgate.dead d
-                          cross join lateral (select handler, source from hookgate.subscriptions where id = d.subscription offset 0) u
+                           join hookgate.subscriptions u on u.id = d.subscription
                            join hookgate.handlers h on h.id = u.handler
                           where d.redriven_to is null and not d.erased and d.dismissed_at is null
                             -- A rejected command is dismissed when its caller fetches the result, which takes a moment.

@@ -116,6 +116,7 @@ pub async fn count(
     below: Uuid,
 ) -> sqlx::Result<Vec<JobCounts>> {
     let is_uncertain = is_uncertain("x");
+    let is_selected = is_among("x.subscription", "$1");
     let query = format!(
         "\
          select u.id as subscription, sum(movable)::bigint as movable, sum(running)::bigint as running,
@@ -129,7 +130,8 @@ pub async fn count(
                         -- Cancelling counts as an attempt.
                         count(*) filter (where attempt > (reason = 'cancelled')::int and ({is_uncertain}) is not true)
                    from hookgate.dead x
-                  where redriven_to is null and not erased and dismissed_at is null and delivery < $2 group by subscription) c
+                  where redriven_to is null and not erased and dismissed_at is null and delivery < $2 and {is_selected}
+                  group by subscription) c
           cross join lateral (select coalesce(parent, id) as id from hookgate.subscriptions
                                where id = c.subscription offset 0) u
           where u.id = any($1) group by u.id"

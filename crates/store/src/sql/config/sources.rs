@@ -14,7 +14,9 @@ use crate::sql::sql;
 pub(crate) fn is_among(column: &str, ids: &str) -> String {
     format!(
         "({column} = any({ids})
-          or ((select its.parent from hookgate.subscriptions its where its.id = {column}) = any({ids})) is true)"
+          -- Look up each row's parent only if one of the subscriptions has endpoints.
+          or (select min(parent) from hookgate.subscriptions where parent = any({ids})) is not null
+             and ((select its.parent from hookgate.subscriptions its where its.id = {column}) = any({ids})) is true)"
     )
 }
 

@@ -54,8 +54,10 @@ select h.name as handler, now(), s.succeeded_at, s.failed_at, s.failed_delivery,
 
        case when s.down_at is not null and s.caught_up_at is null then exists (
            select from hookgate.jobs j
+            -- Postgres memoizes a lateral join, whereas it would run a subquery for every job of every handler.
+            cross join lateral (select handler, paused from hookgate.routes where id = j.subscription offset 0) u
              left join lateral (select state, due from hookgate.lanes where lane = j.lane offset 0) l on true
-            where (select handler = h.id and not paused from hookgate.routes where id = j.subscription)
+            where u.handler = h.id and not u.paused
               and j.state <> 'held' and (j.snoozed_until is null or j.lets_others_pass)
               and (l.state in ('halted', 'paused')) is not true and hookgate.is_paused(j.tenant_key) is not true
               -- It failed during the outage, and has not been tried since.

@@ -159,3 +159,49 @@ impl EarlyRetry<'_> {
         statement.value(conn).await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use sqlx::Executor as _;
+
+    use super::*;
+    use crate::sql::admin::cancel::{self, JobSelection};
+    use hookgate_testkit::postgres::database;
+
+    /// The handler `down` has no jobs, and `busy` has 3,000.
+    const ROWS: &str = "
+        insert into hookgate.sources (id, name, provider, release) overriding system value values (1, 's', 'stripe', 1);
+        insert into hookgate.handlers (id, name, kind, sources, patterns, ordering, release) overriding system value
+        values (1, 'down', 'forward', 's', '{*}', 'none', 1), (2, 'busy', 'forward', 's', '{*}', 'none', 1);
+        insert into hookgate.subscriptions (id, source, handler, patterns, ordering) overriding system value
+        select id, 1, id, '{*}', 'none' from hookgate.handlers;
+        insert into hookgate.streaks (handler, down_at) values ('down', now());
+        insert into hookgate.jobs (delivery, event, subscription, run, retention, class)
+        select gen_random_uuid(), 0, 2, 0, 'standard', 0 from generate_series(1, 3000);
+        analyze hookgate.jobs, hookgate.subscriptions";
+
+    async fn subscription_scans(conn: &mut PgConnection) -> i64 {
+        let query = "select seq_scan + idx_scan from pg_stat_xact_user_tables where relname = 'subscriptions'";
+        sqlx::query_scalar(query).fetch_one(conn).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn the_backlog_of_another_handler_costs_no_lookup_for_each_job() {
+        let database = database().await;
+        let pool = database.pool().await;
+        pool.execute(ROWS).await.unwrap();
+        let mut tx = pool.begin().await.unwrap();
+        let before = subscription_scans(&mut tx).await;
+
+        let observed = observe(&mut tx).await.unwrap();
+        assert!(matches!(&observed[..], [down] if !down.has_backlog));
+        let selection = JobSelection {
+            subscriptions: Some(vec![1]),
+            ..JobSelection::default()
+        };
+        assert_eq!(cancel::count(&mut tx, &selection).await.unwrap(), (0, 0));
+
+        let scans = subscription_scans(&mut tx).await - before;
+        assert!(scans < 100, "{scans} scans");
+    }
+}
