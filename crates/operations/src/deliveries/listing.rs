@@ -283,6 +283,16 @@ impl ByDelivery {
         })
     }
 
+    /// How many rows to give to [`Self::keep`] for a page of `limit`. SQL checks many at once, whereas errors and bodies
+    /// are read one by one.
+    pub(crate) fn rows_to_examine(&self, limit: i64) -> i64 {
+        if self.filter.is_open() || self.filter.reads_contents() {
+            limit
+        } else {
+            limit.max(MAX_INDEXED_CANDIDATES)
+        }
+    }
+
     /// Removes the rows that don't match from a page. `job` tells which job a row is about. The caller must not hold a
     /// connection, because this takes one from the same pool.
     pub(crate) async fn keep<T>(

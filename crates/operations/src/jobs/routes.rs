@@ -71,33 +71,34 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         .map(cursor::decode_job)
         .transpose()?
         .unwrap_or(LAST);
+    let by_delivery = ByDelivery::from_parameters(&parameters)?;
+    let rows = by_delivery.rows_to_examine(limit);
 
     let mut tx = operator.read().await?;
     let filter = filter(&mut tx, &parameters).await?;
     // A filtered search scans at most `MAX_SCANNED_JOBS` rows. If the page is not full, the next page starts where the scan
     // ended.
     let (end, examined) = match filter.is_open() {
-        true => (None, limit + 1),
+        true => (None, rows + 1),
         false => (
             sql::nth_newest(&mut tx, below, MAX_SCANNED_JOBS, &filter).await?,
             MAX_SCANNED_JOBS,
         ),
     };
-    let items = sql::list(&mut tx, below, examined, &filter, limit + 1).await?;
-    let Page { items, next } = Page::cut(items, limit, |last| cursor::encode_job(last.key()));
+    let items = sql::list(&mut tx, below, examined, &filter, rows + 1).await?;
     drop(tx);
-    let page = Page {
-        items,
-        next: next.or(end.map(cursor::encode_job)),
-    };
-    ByDelivery::from_parameters(&parameters)?
-        .keep(&operator, page, |job| JobRef {
+
+    let cursor_at = |job: &QueuedJob| cursor::encode_job(job.key());
+    let matching = by_delivery
+        .keep(&operator, Page::cut(items, rows, cursor_at), |job| JobRef {
             delivery: job.delivery,
             handler: &job.handler,
             event: job.event,
         })
-        .await
-        .map(Json)
+        .await?;
+    let Page { items, next } = Page::cut(matching.items, limit, cursor_at);
+    let next = next.or(matching.next).or(end.map(cursor::encode_job));
+    Ok(Json(Page { items, next }))
 }
 
 async fn dead(

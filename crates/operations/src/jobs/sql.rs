@@ -45,8 +45,10 @@ pub(crate) async fn list(
         "select j.delivery, j.event, j.subscription, j.run, s.name as source, h.name as handler, j.state,
                 u.paused or hookgate.is_paused(j.tenant_key) is true as paused,
                 j.attempt, j.failures, j.rescues, j.due, j.snoozed_until, j.started_at,
-                case j.state when 'running' then coalesce(j.worker, l.worker) end as worker, l.label as lane, j.seq,
-                j.out_of_order
+                -- Unlike a join, these subqueries run only for the jobs that are returned.
+                case j.state when 'running' then coalesce(j.worker, (select worker from hookgate.lanes where lane = j.lane))
+                 end as worker,
+                (select label from hookgate.lanes where lane = j.lane) as lane, j.seq, j.out_of_order
            from (select * from hookgate.jobs
                   where (delivery, event, subscription, run) < ($1, $2, $3, $4) and {}
                   order by delivery desc, event desc, subscription desc, run desc
@@ -54,10 +56,9 @@ pub(crate) async fn list(
            join hookgate.routes u on u.id = j.subscription
            join hookgate.handlers h on h.id = u.handler
            join hookgate.sources s on s.id = u.source
-           left join hookgate.lanes l on l.lane = j.lane
           where ($6::text is null or j.state = $6)
             and ($7::int[] is null or u.id = any($7) or u.parent = any($7))
-            and ($8::text is null or l.label = $8)
+            and ($8::text is null or (select label from hookgate.lanes where lane = j.lane) = $8)
             and ($9::bool is null or (j.due <= clock_timestamp()
                                       and (j.snoozed_until is null or j.snoozed_until <= clock_timestamp())) = $9)
           order by j.delivery desc, j.event desc, j.subscription desc, j.run desc

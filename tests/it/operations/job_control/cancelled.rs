@@ -276,6 +276,14 @@ async fn unfinished_jobs_are_filtered_and_paginated() {
         ),
         (1, 1, 9)
     );
+
+    // The limit applies to the jobs that match, and the next page starts after the last of them.
+    let by_key = "handler=mail&key=in_1&limit=2";
+    let first = get(&gateway, &format!("jobs?{by_key}")).await;
+    assert_eq!(first["items"].as_array().unwrap().len(), 2);
+    let next = first["next"].as_str().unwrap();
+    assert_eq!(count(&format!("{by_key}&cursor={next}")).await, 1);
+
     let (mut seen, mut next) = (Vec::new(), String::new());
     loop {
         let page = get(
