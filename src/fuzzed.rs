@@ -235,15 +235,21 @@ pub fn receive_any(bytes: &[u8]) -> bool {
         sender: row.sender.cloned().map(sqlx::types::Json),
         origins: Some(row.origins.clone()),
         reused: None,
+        object: row.object.clone(),
     };
     for new in arrival.jobs(source, table).take(4) {
-        let delivery = deliver::delivery(
-            stored.clone(),
-            &Job {
-                seq: Some(1),
-                ..new.first_attempt()
-            },
-            handler(),
+        let job = Job {
+            seq: Some(1),
+            ..new.first_attempt()
+        };
+        let delivery = deliver::delivery(stored.clone(), &job, handler());
+        let from_database = Stored {
+            object: std::sync::OnceLock::new(),
+            ..stored.clone()
+        };
+        assert!(
+            delivery.object() == deliver::delivery(from_database, &job, handler()).object(),
+            "a retry gets the same object as a job that is claimed eagerly"
         );
         let raw = Raw::from_delivery(&delivery);
         assert!(

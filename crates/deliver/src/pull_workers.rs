@@ -22,7 +22,6 @@ use hookgate_store::sql::queue::jobs::Job;
 use hookgate_store::sql::queue::pulled::{self, Leased};
 use hookgate_store::sql::queue::workers::{self, Lease};
 use hookgate_store::sql::requests::deliveries;
-use hookgate_store::sql::requests::deliveries::PayloadRow;
 use hookgate_store::sql::requests::outbox::Message;
 use hookgate_store::sql::{JobKey, Token};
 use sqlx::PgConnection;
@@ -266,23 +265,25 @@ impl Worker {
                 continue;
             }
 
-            let (payload, _memory) =
-                match payload::open_or_load(self, job, handler, small.get(&job.delivery)).await {
-                    Ok(loaded) => loaded,
-                    // The connection probably failed, so the other reads would fail too. Fail the whole request. The worker
-                    // receives the same jobs when it retries.
-                    Err(error)
-                        if error.as_database_error().is_none()
-                            && sealing::missing_key(&error).is_none() =>
-                    {
-                        return Err(error.into());
-                    }
-                    Err(error) => {
-                        self.requeue_unsent(job, token, payload::retry_delay(&error))
-                            .await;
-                        continue;
-                    }
-                };
+            let stored = small
+                .get(&job.delivery)
+                .and_then(|row| row.open(&self.data_keys));
+            let (payload, _memory) = match payload::open_or_load(self, job, handler, stored).await {
+                Ok(loaded) => loaded,
+                // The connection probably failed, so the other reads would fail too. Fail the whole request. The worker
+                // receives the same jobs when it retries.
+                Err(error)
+                    if error.as_database_error().is_none()
+                        && sealing::missing_key(&error).is_none() =>
+                {
+                    return Err(error.into());
+                }
+                Err(error) => {
+                    self.requeue_unsent(job, token, payload::retry_delay(&error))
+                        .await;
+                    continue;
+                }
+            };
 
             let is_packed = payload::packed(&payload).is_some();
             let event = match (event::for_handler(payload, job, handler), &mut objects) {
@@ -426,8 +427,7 @@ impl Worker {
         if drafts.is_empty() {
             return Ok(Ok(Vec::new()));
         }
-        let (payload, _memory) =
-            payload::open_or_load(self, job, &active.handler, None::<PayloadRow>).await?;
+        let (payload, _memory) = payload::open_or_load(self, job, &active.handler, None).await?;
         let cause = event::for_handler(payload, job, &active.handler);
 
         // Another gateway may have made the claim, so this one need not have read the registry yet.

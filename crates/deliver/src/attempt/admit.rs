@@ -67,7 +67,9 @@ async fn try_admit<'c>(
         return Err(Duration::ZERO);
     }
 
-    let (payload, memory) = payload::open_or_load(worker, job, &claim.active.handler, row)
+    // This consumes the row, which keeps its connection's read buffer allocated. That buffer can be large.
+    let small = row.and_then(|row| row.into_stored(&worker.data_keys));
+    let (payload, memory) = payload::open_or_load(worker, job, &claim.active.handler, small)
         .await
         .map_err(|error| payload::retry_delay(&error))?;
     // Loading the payload can take any length of time, so check again that the job may still start.

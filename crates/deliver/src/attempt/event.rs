@@ -1,7 +1,5 @@
 //! Turns a job's stored request into the [`Delivery`] that its handler gets.
 
-use std::sync::OnceLock;
-
 use hookgate_base::headers;
 use hookgate_config::Order;
 use hookgate_providers::{Provider, find};
@@ -113,7 +111,7 @@ pub fn placed_delivery(
         ordering_key: event.key,
         source_ordering_key,
         version: event.version,
-        object: OnceLock::new(),
+        object: stored.object,
         element: event.pointer,
         indexes,
         source: stored.source,

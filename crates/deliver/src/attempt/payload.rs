@@ -9,13 +9,11 @@
 mod load;
 mod memory;
 
-use std::borrow::Borrow;
-
 use hookgate_base::unpack::Packed;
 use hookgate_store::outage;
 use hookgate_store::sql::claim::PayloadBudget;
 use hookgate_store::sql::queue::jobs::Job;
-use hookgate_store::sql::requests::deliveries::{PayloadRow, Stored};
+use hookgate_store::sql::requests::deliveries::Stored;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::Worker;
@@ -57,14 +55,14 @@ pub(crate) fn size_limit(worker: &Worker, new_claims: usize) -> i32 {
     budget(worker).largest(new_claims)
 }
 
-/// The job's payload, with memory for all that `handler` makes of it. `row` was read when the job was started.
+/// The job's payload, with memory for all that `handler` makes of it. `small` was read when the job was started.
 pub(crate) async fn open_or_load(
     worker: &Worker,
     job: &Job,
     handler: &Handler,
-    row: Option<impl Borrow<PayloadRow>>,
+    small: Option<Stored>,
 ) -> sqlx::Result<Loaded> {
-    let (payload, memory) = decrypt_or_load(worker, job, row, 0).await?;
+    let (payload, memory) = load_if_missing(worker, job, small, 0).await?;
     if is_body_parsed(&payload, handler) && packed(&payload).is_some() {
         Box::pin(reserve_for_unpacking(worker, job, payload, memory)).await
     } else {
@@ -111,15 +109,15 @@ async fn reserve_for_unpacking(
 
     // Waiting for more memory while holding some could deadlock. So free the payload, and read it again.
     drop((payload, memory));
-    decrypt_or_load(worker, job, None::<PayloadRow>, unpacked_bytes).await
+    load_if_missing(worker, job, None, unpacked_bytes).await
 }
 
-/// Decrypts the payload in `row`. If there is no row or it can't be decrypted, reads the payload from the database, and
-/// reserves memory for it and for `extra_bytes`.
-async fn decrypt_or_load(
+/// Returns the `small` payload. Without one, reads the payload from the database, and reserves memory for it and for
+/// `extra_bytes`.
+async fn load_if_missing(
     worker: &Worker,
     job: &Job,
-    row: Option<impl Borrow<PayloadRow>>,
+    small: Option<Stored>,
     extra_bytes: usize,
 ) -> sqlx::Result<Loaded> {
     // The job's downstream key is derived from its event's origin, unless an old release made the first attempt with
@@ -127,17 +125,15 @@ async fn decrypt_or_load(
     let is_first_attempt = job.attempt == 1 && job.run == 0;
     let may_have_old_key = !is_first_attempt && !job.began_by_origin;
 
-    // `and_then` consumes `row`, so that it is not kept while `load` waits for memory. A row keeps its connection's
-    // read buffer allocated, and that buffer can be large.
-    let decrypted = match row.and_then(|row| row.borrow().open(&worker.data_keys)) {
+    let small = match small {
         Some(stored) if !may_have_old_key || stored.origins.is_none() => {
             return Ok((Ok(stored), None));
         }
-        decrypted => decrypted,
+        small => small,
     };
 
     let loaded = Box::pin(async {
-        let (mut payload, memory) = match decrypted {
+        let (mut payload, memory) = match small {
             Some(stored) => (Ok(stored), None),
             None => load::load(worker, job, extra_bytes).await?,
         };

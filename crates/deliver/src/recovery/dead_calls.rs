@@ -17,7 +17,6 @@ use hookgate_store::poller::WorkFlag;
 use hookgate_store::sql::Token;
 use hookgate_store::sql::effects::open_calls::{self as store, Abandoned};
 use hookgate_store::sql::effects::{compensations, durable_steps};
-use hookgate_store::sql::requests::deliveries::PayloadRow;
 use sqlx::PgPool;
 use tracing::Instrument;
 
@@ -120,8 +119,7 @@ async fn check(
     };
     // The step's key depends on the registry, which the worker may not have read yet.
     worker.routing_table(&mut None).await?;
-    let (stored, _memory) =
-        payload::open_or_load(worker, &call.job, handler, None::<PayloadRow>).await?;
+    let (stored, _memory) = payload::open_or_load(worker, &call.job, handler, None).await?;
     let is_packed = payload::packed(&stored).is_some();
     let delivery = Arc::new(event::delivery(
         stored.map_err(HandlerError::permanent)?,

@@ -168,5 +168,6 @@ fn as_request(alert: &Alert) -> Stored {
         sender: None,
         origins: None,
         reused: None,
+        object: std::sync::OnceLock::new(),
     }
 }

@@ -29,11 +29,11 @@ mod test_event;
 mod unrecorded;
 mod without_id;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
-use hookgate_providers::{Event, Headers, Provider, Verified};
+use hookgate_providers::{Event, Headers, Object, Provider, Verified};
 use uuid::Uuid;
 
 use content_in_url::ContentInUrl;
@@ -79,6 +79,8 @@ pub struct Arrival {
     events: Vec<ArrivedEvent>,
     /// The stored list of the events, if the request is a batch.
     batch: Option<RequestEvents>,
+    /// The object that handlers get, if verification has already found it. Otherwise a worker reads it from the body.
+    object_for_handlers: OnceLock<Option<Object>>,
     /// The ordering keys and versions for handlers that override where these are found.
     custom_keys: Vec<CustomKeys>,
     /// The registry generation for which the handlers' filter conditions were last evaluated.
@@ -177,6 +179,7 @@ impl Arrival {
         let (id, _) = stamp;
         let sender = Envelope::sender(&raw.target, provider);
 
+        let object_for_handlers = ordering::object_for_handlers(provider, events, &raw.body);
         let content_in_url = ContentInUrl::find(&raw, provider);
         let events = events
             .iter()
@@ -200,6 +203,7 @@ impl Arrival {
         Self {
             secret,
             sender,
+            object_for_handlers,
             ..Self::from_events(stamp, source, raw, *provider, events)
         }
     }
@@ -234,6 +238,7 @@ impl Arrival {
             batch: describe_batch(&events),
             events,
             provider,
+            object_for_handlers: OnceLock::new(),
             custom_keys: Vec::new(),
             event_tenants: None,
             filtered_at_generation: None,

@@ -82,6 +82,7 @@ impl Arrival {
             origins: self.origins(self.derives_origin_from_id(source)),
             handler_keys: self.handler_keys(),
             place: self.place,
+            object: &self.object_for_handlers,
         }
     }
 

@@ -1,7 +1,10 @@
 //! Defines the rows that recording inserts: a delivery for each request, a receipt for each event, and a job for each
 //! pair of an event and a subscription.
 
+use std::sync::OnceLock;
+
 use chrono::{DateTime, Utc};
+use hookgate_providers::Object;
 use uuid::Uuid;
 
 use crate::object::ObjectKey;
@@ -62,6 +65,8 @@ pub struct NewDelivery<'a> {
     pub handler_keys: Option<serde_json::Value>,
     /// Set if the request may be recorded late. Otherwise its jobs go to the end of their lanes.
     pub place: Option<Place>,
+    /// For a job that is claimed eagerly, which then need not parse the body again. It is not stored.
+    pub object: &'a OnceLock<Option<Object>>,
 }
 
 /// The deduplication record to insert for an event.

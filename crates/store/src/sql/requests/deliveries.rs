@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::sync::OnceLock;
 
 use chrono::{DateTime, SubsecRound, Utc};
 use hookgate_base::redact;
 use hookgate_base::sealing::{self, Cipher, DataKeys, SealedRequest};
 use hookgate_base::sqlstate::ErrorClass;
-use hookgate_providers::{Provider, find};
+use hookgate_providers::{Object, Provider, find};
 use serde::{Deserialize, Serialize};
 use sqlx::postgres::PgRow;
 use sqlx::types::Json;
@@ -49,6 +50,9 @@ pub struct Stored {
     /// The events' origins, and the earlier uses of their ids. See `receipts/origins.rs`.
     pub origins: Option<Vec<u8>>,
     pub reused: Option<serde_json::Value>,
+    /// The event's object, if this process read it when the request arrived. It is not stored.
+    #[sqlx(skip)]
+    pub object: OnceLock<Option<Object>>,
 }
 
 /// What the gateway that verified a request knew about its sender. It holds names from the configuration, and nothing
@@ -153,6 +157,7 @@ impl PayloadRow {
             sender: new.sender.cloned().map(Json),
             origins: Some(new.origins.clone()),
             reused: None,
+            object: new.object.clone(),
         };
         Self(Carried::Written(Box::new(Row {
             stored,
@@ -163,13 +168,17 @@ impl PayloadRow {
     /// Decodes and decrypts the payload without a query. Returns `None` if the row has no valid payload, or the
     /// payload's data key is not cached.
     pub fn open(&self, keys: &DataKeys) -> Option<Stored> {
-        let row = match &self.0 {
-            Carried::Read(row) => Row::from_row(row).ok()?,
-            Carried::Written(row) => Row::clone(row),
-        };
-        match row.data_key {
-            Some(number) => row.decrypt(number, &keys.known(number)?).ok(),
-            None => Some(row.stored.redacted()),
+        match &self.0 {
+            Carried::Read(row) => Row::from_row(row).ok()?.open_with_cached_key(keys),
+            Carried::Written(row) => Row::clone(row).open_with_cached_key(keys),
+        }
+    }
+
+    /// Like [`Self::open`], but does not copy a request that this process has just recorded.
+    pub fn into_stored(self, keys: &DataKeys) -> Option<Stored> {
+        match self.0 {
+            Carried::Read(_) => self.open(keys),
+            Carried::Written(row) => row.open_with_cached_key(keys),
         }
     }
 }
@@ -193,6 +202,13 @@ impl Row {
         match self.data_key {
             Some(number) => self.decrypt(number, &data_keys::cipher(conn, keys, number).await?),
             None => Ok(self.stored.redacted()),
+        }
+    }
+
+    fn open_with_cached_key(self, keys: &DataKeys) -> Option<Stored> {
+        match self.data_key {
+            Some(number) => self.decrypt(number, &keys.known(number)?).ok(),
+            None => Some(self.stored.redacted()),
         }
     }
 
