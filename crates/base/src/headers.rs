@@ -64,15 +64,15 @@ pub fn encode_map(headers: &HeaderMap) -> Vec<u8> {
 
 /// Reads what [`encode_map`] wrote.
 pub fn decode_map(bytes: &[u8]) -> HeaderMap {
-    decode(bytes)
-        .iter()
-        .filter_map(|(name, value)| {
-            Some((
-                HeaderName::try_from(name).ok()?,
-                HeaderValue::from_bytes(value).ok()?,
-            ))
-        })
-        .collect()
+    let mut headers = HeaderMap::with_capacity(lines(bytes).count());
+    for (name, value) in lines(bytes) {
+        if let (Ok(name), Ok(value)) =
+            (HeaderName::from_bytes(name), HeaderValue::from_bytes(value))
+        {
+            headers.append(name, value);
+        }
+    }
+    headers
 }
 
 /// Splits off the first name or value, and returns it with the remaining bytes.

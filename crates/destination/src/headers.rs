@@ -20,6 +20,9 @@ use super::{Route, indexes};
 /// servers reject the whole request if one header is too large.
 const MAX_HEADER_VALUE_BYTES: usize = 1024;
 
+/// About how many headers hookgate adds to a message.
+const ROOM_FOR_OWN_HEADERS: usize = 24;
+
 /// The inputs for building the headers, other than the delivery.
 pub(super) struct HeaderInputs<'a> {
     /// The job's idempotency key, which is also sent as `webhook-id`.
@@ -144,11 +147,13 @@ fn passed_on(delivery: &Delivery, inputs: &HeaderInputs<'_>) -> HeaderMap {
                 .any(|listed| listed.eq_ignore_ascii_case(name.as_bytes()))
     };
 
-    received
-        .iter()
-        .filter(|(name, _)| !is_for_this_hop(name.as_str()) && !is_left_out(name, delivery, inputs))
-        .map(|(name, value)| (name.clone(), value.clone()))
-        .collect()
+    let mut headers = HeaderMap::with_capacity(received.len() + ROOM_FOR_OWN_HEADERS);
+    for (name, value) in received {
+        if !is_for_this_hop(name.as_str()) && !is_left_out(name, delivery, inputs) {
+            headers.append(name, value.clone());
+        }
+    }
+    headers
 }
 
 /// Whether an end-to-end header of the sender must not be forwarded.
