@@ -8,7 +8,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-use hookgate_store::database::{Single, begin, single};
+use hookgate_store::database::{Single, acquire, begin_on, release_unchecked, single_on};
 use hookgate_store::sql::claim::{self, ClaimOptions, ClaimResult, Picked};
 use hookgate_store::sql::queue::workers::{self, Lease};
 use hookgate_store::sql::{LaneKey, Token};
@@ -57,10 +57,11 @@ pub async fn claim_jobs(
     let suspect_permit = allow_one_suspect(worker, requests, is_pulled);
 
     let is_transaction = is_pulled || requests.iter().any(ClaimRequest::needs_transaction);
+    let mut conn = acquire(&worker.pool).await?;
     let mut tx = if is_transaction {
-        Single::Within(begin(&worker.pool).await?)
+        Single::Within(begin_on(&worker.pool, &mut conn).await?)
     } else {
-        single(&worker.pool).await?
+        single_on(&worker.pool, &mut conn).await?
     };
 
     // 1. Apply the shared limits. These calls send no query for a handler without limits, whose breaker is closed.
@@ -149,6 +150,8 @@ pub async fn claim_jobs(
     }
     tx.done().await?;
     pending_commit.resolve();
+    // The claim has found the generation unchanged, which proves that the database was not restarted or replaced.
+    release_unchecked(conn);
 
     let again_in = record_results(worker, requests, &picked, took);
     Ok((

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use hookgate_base::locked;
 use hookgate_config::declared_name;
-use hookgate_store::database::{acquire, begin_on};
+use hookgate_store::database::{Single, acquire, begin_on, release_unchecked, single_on};
 use hookgate_store::outage;
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::queue::dead::{self, Requester};
@@ -20,7 +20,7 @@ use sqlx::{PgConnection, Postgres};
 use uuid::Uuid;
 
 use super::known::{Comparison, DedupResult, EventId, is_expired};
-use crate::database::timeouts::on_connection;
+use crate::database::timeouts::{return_connection, with_ingest_timeout};
 use crate::record::pending::{NotDurable, Pending, Recorded};
 use crate::record::write::Writer;
 use crate::sql::copies::{self, Duplicate, DuplicateAction};
@@ -105,7 +105,14 @@ impl Duplicates<'_> {
         conn: sqlx::Result<PoolConnection<Postgres>>,
         arrivals: &[Pending],
     ) -> sqlx::Result<Vec<PassResult>> {
-        on_connection(conn?, async |conn| self.transact(conn, arrivals).await).await
+        let mut conn = conn?;
+        let outcome = with_ingest_timeout(self.transact(&mut conn, arrivals)).await;
+        match outcome {
+            // The next batch that is recorded on this connection checks whether the database was replaced.
+            Ok(_) => release_unchecked(conn),
+            Err(_) => return_connection(conn, &outcome),
+        }
+        outcome
     }
 
     /// Records all duplicates, and updates their dead and waiting jobs, in one transaction.
@@ -127,7 +134,11 @@ impl Duplicates<'_> {
         };
 
         let wanted: Vec<_> = arrivals.iter().map(events).collect();
-        let mut tx = begin_on(&writer.pool, conn).await?;
+        let mut tx = match pass {
+            // This pass keeps no lock from one statement to the next.
+            Pass::Record => single_on(&writer.pool, conn).await?,
+            Pass::Requeue => Single::Within(begin_on(&writer.pool, conn).await?),
+        };
         let examined = writer.replication.examine(&mut tx).await?;
         let existing = receipts::find(&mut tx, wanted.iter().flatten()).await?;
         let known: Vec<_> = wanted
@@ -182,7 +193,7 @@ impl Duplicates<'_> {
         {
             receipts::touch(&mut tx, event).await?;
         }
-        tx.commit().await?;
+        tx.done().await?;
 
         if duplicates
             .iter()

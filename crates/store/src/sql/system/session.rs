@@ -56,9 +56,13 @@ pub async fn plan_by_cost(conn: &mut PgConnection) -> sqlx::Result<()> {
 /// Sends a notification on a channel, in a transaction of its own. NOTIFY takes a global lock at commit. If
 /// transactions that write data used NOTIFY, they could commit only one at a time.
 pub(crate) async fn notify(pool: &PgPool, channel: &str, payload: &str) -> sqlx::Result<()> {
+    let mut conn = crate::database::acquire(pool).await?;
     sql!("select pg_notify($1, $2)", channel, payload)
-        .run(&mut *crate::database::acquire(pool).await?)
-        .await
+        .run(&mut conn)
+        .await?;
+    // A standby would have refused the statement.
+    crate::database::release_unchecked(conn);
+    Ok(())
 }
 
 /// SQL that makes commits wait for the disk if they would not, in this transaction only or else in the session. Every other
