@@ -12,5 +12,6 @@ pub mod readiness;
 pub mod recorder;
 mod recovery;
 mod repeats;
+mod turns;
 pub(crate) mod unacknowledged;
 pub mod write;

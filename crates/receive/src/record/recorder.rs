@@ -15,6 +15,7 @@ use crate::arrival::Arrival;
 use crate::limits::body::Memory;
 use crate::record::pending::Pending;
 pub use crate::record::pending::{NotDurable, Recorded};
+use crate::record::turns::Turns;
 use crate::record::write::Writer;
 use hookgate_base::batcher::{self, Batcher, Batches};
 /// The recorder's limits.
@@ -114,12 +115,12 @@ impl ArrivalQueue {
         tasks: &mut Supervisor,
     ) -> Self {
         let (pending, batches) = batcher::queue(settings.queue, settings.batch);
-        let state = (batches.into_shared(), Arc::clone(writer));
-        let batch_bytes = settings.batch_bytes;
+        let state = (batches.into_shared(), Arc::default(), Arc::clone(writer));
+        let (batch_size, batch_bytes) = (settings.batch, settings.batch_bytes);
 
         for _ in 0..writers {
-            tasks.spawn("recorder", &state, move |(batches, writer)| {
-                run_writer(batches, writer, batch_bytes)
+            tasks.spawn("recorder", &state, move |(batches, turns, writer)| {
+                run_writer(batches, turns, writer, batch_size, batch_bytes)
             });
         }
 
@@ -150,7 +151,9 @@ impl ArrivalQueue {
 /// A writer task. It exits when the queue is closed and empty.
 async fn run_writer(
     batches: Arc<Mutex<Batches<Pending>>>,
+    turns: Arc<Turns>,
     writer: Arc<Writer>,
+    batch_size: usize,
     batch_bytes: usize,
 ) {
     loop {
@@ -160,7 +163,9 @@ async fn run_writer(
         let Some(mut batch) = queue.next().await else {
             return;
         };
+        let turn = turns.wait(batch.len() == batch_size).await;
         queue.top_up(&mut batch).await;
+        let _turn = turn.keep_if_large(batch.len());
         drop(queue);
         metrics::gauge!(telemetry::RECORDER_QUEUE).decrement(batch.len() as f64);
 
