@@ -37,12 +37,11 @@ impl UpdateQueues {
     /// Commits an update with the next batch. Returns `None` if the batch left the update out, for example because its
     /// lane was locked. The caller must then apply the update in a transaction of its own.
     pub(crate) async fn store(&self, update: JobUpdate) -> sqlx::Result<Option<Applied>> {
-        // Lane keys are hashes, so their first byte splits the lanes evenly between the two writer tasks. One task is
-        // enough for unordered jobs, because they don't wait for an earlier job's result to be stored.
-        let writer = if let ClaimTarget::Lane(lane) = update.target {
-            usize::from(lane[0] % 2)
-        } else {
-            0
+        // Lane keys are hashes, so their first byte splits the lanes evenly between the two writer tasks. If no next job
+        // waits for the update, one task is enough, and makes larger batches.
+        let writer = match update.target {
+            ClaimTarget::Lane(lane) if update.next.is_some() => usize::from(lane[0] % 2),
+            _ => 0,
         };
 
         // Sending and receiving fail only if the task has exited, or has panicked during this batch.

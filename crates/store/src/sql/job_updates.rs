@@ -79,6 +79,12 @@ impl JobUpdate {
         }
     }
 
+    /// Whether a job of this update stays in the queue or is dead.
+    fn has_unfinished_job(&self) -> bool {
+        self.job
+            .is_some_and(|(_, transition)| transition != Transition::Done)
+    }
+
     /// Whether this update does nothing but complete a successful job that has no lane.
     pub(super) fn is_plain(&self) -> bool {
         matches!(
@@ -212,7 +218,11 @@ fn update_statement(updates: &[&JobUpdate], logs_attempts: bool) -> sqlx::Result
     let json = json::encode(updates).map_err(|error| sqlx::Error::Encode(error.into()))?;
     Ok(sql_file!(
         "job_updates.sql",
-        sections = [logs_attempts = logs_attempts],
+        sections = [
+            logs_attempts = logs_attempts,
+            has_failures = updates.iter().any(|update| update.has_unfinished_job()),
+            starts_jobs = updates.iter().any(|update| update.next.is_some()),
+        ],
         parameters = [updates = json]
     ))
 }

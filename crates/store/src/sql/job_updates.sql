@@ -6,12 +6,18 @@
 -- dead_jobs          copies dead jobs to the table `dead`
 -- requeued_jobs      updates jobs that stay in the queue, for example for a retry
 -- started_jobs       starts each lane's next job
+-- payloads           reads the small payloads of the started jobs
 -- updated_lanes      updates the lanes, and ends the claim on each lane whose next job does not start
 -- raised_watermarks  remembers the newest handled event of each object
 -- woken_jobs         wakes each lane's snoozed jobs
 -- logged_attempts    records the attempts
 -- deleted_jobs       deletes jobs that are done or dead
--- payloads           reads the small payloads of the started jobs
+--
+-- An optional section is sent only if the batch needs it. The success of an object's only job needs just the last:
+--
+-- has_failures   A job is dead, or stays in the queue.
+-- starts_jobs    An update has a next job.
+-- logs_attempts  The attempts are to be recorded.
 --
 -- A job's `seq` is its position in its lane. Its `object` is 0 if the whole lane is about one object, whose watermark
 -- is then in the lane's row. A negative `object` is one of several in the lane, and has its own watermark (object.rs).
@@ -23,7 +29,11 @@ with step as materialized (
            l.ctid as lane_at, l.pending, l.pausing, l.snoozed, l.done_seq, l.version as lane_version, l.raises,
            j.ctid as job_at, j.retention, j.home, j.seq, j.version as job_version, j.attempt, j.elements, j.ambiguous,
            j.out_of_order, j.started_at as job_started_at, j.object, j.replaced_version,
+           \if :starts_jobs
            next_job.ctid as next_at
+           \else
+           null::tid as next_at
+           \endif
       from json_to_recordset(:updates::json) as s(
                -- The step's index in the batch, the claim's token, and the claimed lane. All delays are in milliseconds.
                n int, worker uuid, claim bigint, lane bytea,
@@ -81,6 +91,7 @@ with step as materialized (
                   and (s.lane is null or l.ctid is not null)
                   for update) j on true
 
+      \if :starts_jobs
       -- The job to start, if it still may.
       left join lateral (
                select next_job.ctid
@@ -103,6 +114,7 @@ with step as materialized (
                          order by before.seq, before.run
                          limit 1), false))
                   for no key update) next_job on true
+      \endif
 
      -- Keep the update only if its job and its lane are locked, and if it passes the check for `must_raise`.
      where (s.delivery is null or j.ctid is not null)
@@ -112,6 +124,7 @@ with step as materialized (
                 else l.raises end
 ),
 
+\if :has_failures
 dead_jobs as (
     insert into hookgate.dead
            (delivery, event, subscription, run, retention, lane, lane_label, seq, version, attempt, reason, error, elements, object)
@@ -155,7 +168,9 @@ requeued_jobs as (
       from step s
      where j.ctid = s.job_at and not s.leaves
 ),
+\endif
 
+\if :starts_jobs
 started_jobs as (
     update hookgate.jobs j
        set state = 'running',
@@ -182,6 +197,14 @@ started_jobs as (
               (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms,
               j.delivery, j.retention, s.next_largest
 ),
+
+payloads as (
+    select p.*
+      from (select array_agg(delivery) as ids, array_agg(distinct retention) as retentions, min(next_largest) as largest
+              from started_jobs) b,
+           hookgate.small_deliveries(b.ids, b.retentions, b.largest) p
+),
+\endif
 
 updated_lanes as (
     update hookgate.lanes l
@@ -218,7 +241,11 @@ updated_lanes as (
            -- now() is the transaction's start time. That would be too early if this statement ends a handler's long
            -- transaction.
            touched_at = clock_timestamp()
+      \if :starts_jobs
       from (select *, n in (select n from started_jobs) as continues from step) s
+      \else
+      from (select *, false as continues from step) s
+      \endif
      -- Skip steps that only start a lane's first job. The lane's row was just updated when the lane was claimed, and
      -- such a step would change nothing in it.
      where l.ctid = s.lane_at and (s.delivery is not null or not s.continues)
@@ -265,16 +292,10 @@ logged_attempts as (
 
 deleted_jobs as (
     delete from hookgate.jobs j using step s where j.ctid = s.job_at and s.leaves
-),
-
-payloads as (
-    select p.*
-      from (select array_agg(delivery) as ids, array_agg(distinct retention) as retentions, min(next_largest) as largest
-              from started_jobs) b,
-           hookgate.small_deliveries(b.ids, b.retentions, b.largest) p
 )
 
 -- One row for each update that was applied: the job that it started, or else whether it has left nothing to run.
+\if :starts_jobs
 select *
   from (select *, false as is_emptied from started_jobs
          union all
@@ -283,5 +304,8 @@ select *
   -- This full join gives the same rows as a left join, because every payload has a job. A left join might run as a
   -- nested loop, which compares each job with each payload. A full join never does.
   full join payloads p on p.id = r.delivery
+\else
+select n, null::int as attempt, leaves and coalesce(pending, 1) = 1 as is_emptied from step
+\endif
  -- Postgres runs a `select` in `with` only if something reads it.
  where (select count(*) from raised_watermarks) >= 0
