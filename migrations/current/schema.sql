@@ -207,7 +207,7 @@ create table hookgate.jobs (
 ) with (fillfactor=80, autovacuum_vacuum_scale_factor=0.01, autovacuum_vacuum_threshold=1000, autovacuum_vacuum_cost_delay=0);
 CREATE INDEX jobs_aside ON hookgate.jobs (lane) WHERE snoozed_until IS NOT NULL;
 CREATE INDEX jobs_claimed ON hookgate.jobs (worker) WHERE worker IS NOT NULL;
-CREATE INDEX jobs_due ON hookgate.jobs (subscription, class, due) WHERE lane IS NULL;
+CREATE INDEX jobs_due ON hookgate.jobs (subscription, class, due) WHERE lane IS NULL AND state <> 'running'::text;
 CREATE INDEX jobs_failing ON hookgate.jobs (subscription, failing_since) WHERE failing_since IS NOT NULL;
 CREATE INDEX jobs_lane ON hookgate.jobs (lane, seq, run) WHERE lane IS NOT NULL;
 CREATE INDEX jobs_of_tenant ON hookgate.jobs (subscription, class, tenant_key, due) WHERE tenant_key IS NOT NULL AND num_nulls(lane) = 1;
@@ -337,7 +337,8 @@ begin
 
     -- Jobs
     + case when requested & 1 = 0 then 0
-        when exists (select from hookgate.jobs where lane is null)
+        when exists (select from hookgate.jobs where lane is null and state <> 'running')
+          or exists (select from hookgate.jobs where worker is not null)
           or exists (select from hookgate.lanes where state = 'ready')
           or exists (select from hookgate.lanes where worker is not null)
         then 1 else 0 end
@@ -447,11 +448,13 @@ CREATE OR REPLACE FUNCTION hookgate.may_have_due_jobs()
  SET jit TO 'off'
 AS $function$
 begin
-    return exists (select from hookgate.lanes where worker is not null) or (
+    return exists (select from hookgate.lanes where worker is not null)
+        or exists (select from hookgate.jobs where worker is not null) or (
         select count(*) > 20
                or bool_or(due <= clock_timestamp()) is true
                or count(*) > 0 and exists (select from hookgate.breakers where state <> 'closed')
-          from ((select due from hookgate.jobs where lane is null order by subscription, class, due limit 21)
+          from ((select due from hookgate.jobs where lane is null and state <> 'running'
+                  order by subscription, class, due limit 21)
                  union all
                 (select due from hookgate.lanes where state = 'ready' order by subscription, class, due limit 21)) queued);
 end
@@ -2220,8 +2223,19 @@ create table hookgate.index_builds (
   constraint index_builds_one_check CHECK (one)
 );
 
--- Hashes a delivery's event ids and ordering keys. Indexes store its results, so it must never change.
+-- Hashes a delivery's event ids and ordering keys. Indexes store its results, so they must never change.
 CREATE OR REPLACE FUNCTION hookgate.search_terms(provider_id text, ordering_key text, batch jsonb, handler_keys jsonb)
+ RETURNS integer[]
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+    select case when batch is null and handler_keys is null
+                then array_remove(array[hashtext(provider_id), hashtext(ordering_key)], null)
+                else hookgate.all_search_terms(provider_id, ordering_key, batch, handler_keys) end
+$function$;
+
+-- The same for a delivery with several events or with handlers' keys, which can't be computed inline.
+CREATE OR REPLACE FUNCTION hookgate.all_search_terms(provider_id text, ordering_key text, batch jsonb, handler_keys jsonb)
  RETURNS integer[]
  LANGUAGE plpgsql
  IMMUTABLE COST 10000

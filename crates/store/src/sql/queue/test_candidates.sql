@@ -22,11 +22,13 @@ sample as (
       from unnest(:subscriptions::int[]) as s(id), unnest(array[0, 1, 2]::smallint[]) as c(class)
      cross join lateral (
            (select j.ctid as at from hookgate.jobs j
-             where j.subscription = s.id and j.class = c.class and j.lane is null and j.due <= now()
+             where j.subscription = s.id and j.class = c.class and j.lane is null and j.state <> 'running'
+               and j.due <= now()
              order by j.due limit :rows_per_end)
             union all
            (select j.ctid from hookgate.jobs j
-             where j.subscription = s.id and j.class = c.class and j.lane is null and j.due <= now()
+             where j.subscription = s.id and j.class = c.class and j.lane is null and j.state <> 'running'
+               and j.due <= now()
              order by j.due desc limit :rows_per_end)
             union all
            select (select j.ctid from hookgate.jobs j

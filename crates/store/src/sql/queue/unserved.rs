@@ -73,7 +73,7 @@ pub async fn take_unreported(conn: &mut PgConnection) -> sqlx::Result<Vec<Unserv
          returning h.name as handler, h.unserved_since as since,
                    (select count(*) from hookgate.jobs j
                      where (select handler from hookgate.subscriptions where id = j.subscription) = h.id) as jobs",
-        routes_with("jobs", "lane is null")
+        routes_with("jobs", "lane is null and state <> 'running'")
     );
     sql!(AssertSqlSafe(query), GRACE_PERIOD.as_millis() as f64)
         .all(conn)
