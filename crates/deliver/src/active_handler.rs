@@ -18,7 +18,7 @@ use hookgate_store::sql::queue::workers::Registration;
 use crate::Worker;
 use crate::attempt::OpenBatches;
 use crate::attempt::payload::MAX_CLAIMS_WITH_PAYLOAD;
-use crate::handler::{Delivery, Handler, HandlerKind};
+use crate::handler::{Approval, Delivery, Handler, HandlerKind};
 use crate::limits::slots::Slots;
 use crate::recovery::stall::Stages;
 use crate::schedule::claim_request::Schedule;
@@ -141,9 +141,14 @@ impl ActiveHandler {
     }
 
     /// How many claims to prefetch. A handler with a shared limit prefetches nothing: its jobs count towards that when
-    /// they are claimed, so they must start at once.
+    /// they are claimed, so they must start at once. Nor does a forward with `hold`: after a crash, each of its claimed
+    /// commands waits for an operator, even if it was never sent.
     pub(crate) fn prefetch_limit(&self, handlers: usize) -> usize {
-        if self.handler.has_shared_limit() || self.handler.per_tenant.rate.is_some() {
+        let handler = &self.handler;
+        if handler.has_shared_limit()
+            || handler.per_tenant.rate.is_some()
+            || handler.approval == Approval::ButCommands
+        {
             0
         } else {
             self.slots.prefetch_limit(handlers)
@@ -250,5 +255,28 @@ impl Worker {
         for old in replaced.into_iter().chain(former.into_values()) {
             old.is_replaced.store(true, Ordering::Release);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::handler::{Context, Named, Raw, on};
+    use crate::internal::*;
+
+    #[test]
+    fn forward_that_holds_repeated_commands_prefetches_nothing() {
+        let prefetch_limit = |named: Named| {
+            let handler = named.run(async |_: Raw, _: &mut Context| Ok(()));
+            let active = ActiveHandler::new(handler, [1; 3], None);
+            (0..100).for_each(|_| active.slots.record_run(Duration::from_millis(1)));
+            active.prefetch_limit(1)
+        };
+        let named = || on("api", &["*"]).name("billing");
+
+        assert!(prefetch_limit(named()) > 0);
+        assert_eq!(prefetch_limit(named().hold_but_commands()), 0);
     }
 }

@@ -21,8 +21,9 @@ pub(crate) use endpoints::{EndpointSlots, SLOW_START_INTERVAL};
 /// The most claims that a worker prefetches. The limit is divided equally among the handlers.
 const MAX_PREFETCH: usize = 1000;
 /// The worker prefetches only as many jobs as it expects to run within this time. The time is short, because prefetched
-/// jobs are unavailable to other processes.
-const PREFETCH_WINDOW: Duration = Duration::from_millis(50);
+/// jobs are unavailable to other processes. But it must also cover the commits that claim a job and store its result, or
+/// a busy worker could not go on claiming jobs eagerly.
+const PREFETCH_WINDOW: Duration = Duration::from_millis(100);
 /// Prefetching begins only after this many of a handler's jobs have run, so that their duration can be estimated.
 const MIN_RUNS_FOR_PREFETCH: u64 = 50;
 

@@ -20,7 +20,7 @@ fn short_runs_enable_prefetch_and_one_long_run_disables_it() {
     (0..MIN_RUNS_FOR_PREFETCH).for_each(|_| slots.record_run(Duration::from_millis(1)));
     assert_eq!(
         (slots.prefetch_limit(1), slots.prefetch_limit(10)),
-        (200, 100)
+        (400, 100)
     );
     slots.record_run(Duration::from_secs(1));
     assert_eq!(slots.prefetch_limit(1), 0);
