@@ -29,7 +29,7 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use super::api::Handover;
-use crate::replay::{event_attributes, job, subscribes_to_type};
+use crate::replay::{event_attributes, job, order_by_object, subscribes_to_type};
 use crate::{MAX_BATCHES_PER_CALL, must_exist};
 
 /// Jobs per transaction. The batch is smaller than for other commands, because moving a job also locks its delivery and
@@ -199,14 +199,11 @@ struct RedriveStep<'a> {
     to: &'a str,
 }
 
-/// A job to move, with its events.
+/// A job to move.
 struct Move<'a> {
     job: &'a Movable,
-    delivery: &'a Locked,
-    /// The stored request. It is loaded only if the new handler sets its own `ordering_key` or `version`.
-    stored: Option<&'a Stored>,
-    subscription: &'a SubscriptionRow,
-    events: Vec<i32>,
+    /// The new handler's job for each of its events.
+    new_jobs: Vec<NewJob>,
 }
 
 impl RedriveStep<'_> {
@@ -235,7 +232,7 @@ impl RedriveStep<'_> {
             .collect();
 
         let bodies = self.bodies(&mut *tx, &new, deliveries.values()).await?;
-        let moves: Vec<Move<'_>> = picked
+        let mut moves: Vec<Move<'_>> = picked
             .iter()
             .filter_map(|job| Self::plan(job, &new, &deliveries, &bodies))
             .collect();
@@ -243,16 +240,20 @@ impl RedriveStep<'_> {
             return Ok((0, 0));
         }
 
+        let new: Vec<SubscriptionRow> = new.into_values().collect();
+        let new_jobs = moves.iter_mut().flat_map(|m| &mut m.new_jobs).collect();
+        order_by_object(&mut *tx, self.keys, &new, new_jobs).await?;
+
         let events: Vec<(Uuid, i32)> = moves
             .iter()
             .map(|m| (m.job.delivery, m.job.event))
             .collect();
-        let wanted: Vec<NewJob> = moves.iter().flat_map(Move::jobs).collect();
-        lanes::lock(&mut *tx, &events, &wanted.iter().collect::<Vec<_>>()).await?;
+        let wanted: Vec<&NewJob> = moves.iter().flat_map(|m| &m.new_jobs).collect();
+        lanes::lock(&mut *tx, &events, &wanted).await?;
 
         let moves = self.without_effects(&mut *tx, &ids, moves).await?;
         let ended = self.end(&mut *tx, &moves).await?;
-        let subscriptions: Vec<i32> = new.values().map(|subscription| subscription.id).collect();
+        let subscriptions: Vec<i32> = new.iter().map(|subscription| subscription.id).collect();
         let covered = store::already_covered(&mut *tx, &ids, &subscriptions)
             .await?
             .into_iter()
@@ -330,15 +331,15 @@ impl RedriveStep<'_> {
     }
 
     fn plan<'a>(
-        job: &'a Movable,
-        new: &'a HashMap<i32, SubscriptionRow>,
-        deliveries: &'a HashMap<Uuid, Locked>,
-        bodies: &'a HashMap<Uuid, Stored>,
+        old_job: &'a Movable,
+        new: &HashMap<i32, SubscriptionRow>,
+        deliveries: &HashMap<Uuid, Locked>,
+        bodies: &HashMap<Uuid, Stored>,
     ) -> Option<Move<'a>> {
-        if job.stays {
+        if old_job.stays {
             return None;
         }
-        let delivery = deliveries.get(&job.delivery)?;
+        let delivery = deliveries.get(&old_job.delivery)?;
         let subscription = new.get(&delivery.source)?;
         let taken = |event: &i32| {
             subscribes_to_type(
@@ -346,15 +347,13 @@ impl RedriveStep<'_> {
                 event_attributes(delivery, *event).0.as_deref(),
             )
         };
-        let events = job.events();
+        let events = old_job.events();
+        let new_job = |&event| job(bodies.get(&delivery.id), delivery, event, subscription);
         // Move the job only if the new handler accepts all of the job's events. Otherwise the events that it does not
         // accept would never be processed.
-        events.iter().all(taken).then_some(Move {
-            job,
-            delivery,
-            stored: bodies.get(&job.delivery),
-            subscription,
-            events,
+        events.iter().all(taken).then(|| Move {
+            job: old_job,
+            new_jobs: events.iter().map(new_job).collect(),
         })
     }
 
@@ -390,15 +389,6 @@ impl RedriveStep<'_> {
     }
 }
 
-impl Move<'_> {
-    /// The new handler's job for each event.
-    fn jobs(&self) -> impl Iterator<Item = NewJob> {
-        self.events
-            .iter()
-            .map(move |&event| job(self.stored, self.delivery, event, self.subscription))
-    }
-}
-
 /// Builds a job for each event that the new handler has not received yet. If the handler processes whole requests, the
 /// events of each delivery are merged into one job.
 ///
@@ -409,7 +399,7 @@ fn merged<'a>(
 ) -> Vec<NewJob> {
     let mut jobs: BTreeMap<(Uuid, i32), NewJob> = BTreeMap::new();
     let mut seen = covered.clone();
-    for job in moves.flat_map(Move::jobs) {
+    for job in moves.flat_map(|m| m.new_jobs.clone()) {
         if !seen.insert((job.delivery, job.event, job.subscription)) {
             continue;
         }

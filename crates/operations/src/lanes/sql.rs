@@ -67,7 +67,11 @@ fn examined(filter: &Filter, tenant: &str) -> String {
                 with_jobs("true"),
                 lanes("worker is not null"),
                 lanes(stopped),
-                first_keys("dead", "dismissed_at is null", tenant_key),
+                first_keys(
+                    "dead",
+                    "dismissed_at is null and redriven_to is null",
+                    tenant_key,
+                ),
             ];
             format!("{} order by lane limit $2", candidates.join(" union "))
         }
@@ -92,7 +96,7 @@ const SELECT: &str = "
                          and (a.delivery, a.event, a.subscription, a.run) = (j.delivery, j.event, j.subscription, j.run)
                        order by a.attempt desc limit 1) end as error,
            x.reason as dead, x.is_uncertain is true as uncertain,
-           (select count(*) from hookgate.dead d where d.lane = l.lane) as gaps,
+           (select count(*) from hookgate.dead d where d.lane = l.lane and d.redriven_to is null) as gaps,
            (select count(*) from hookgate.jobs o where o.home = l.lane) as outside,
            n.delivery as unapplied";
 
@@ -116,7 +120,7 @@ const FROM: &str = "
             select d.delivery from hookgate.dead d
               -- A job without an object is compared with the whole lane, as the release that made it did.
               left join lateral hookgate.mark_of(d.lane, coalesce(d.object, 0), d.subscription) m on true
-             where u.ordering = 'latest' and d.lane = l.lane
+             where u.ordering = 'latest' and d.lane = l.lane and d.redriven_to is null
                and (cardinality(d.elements) > 1 or hookgate.is_newer(d.version, d.seq, m.version, m.seq, m.lacks_version)
                     or d.version = m.version
                    and (select bool_or(a.ambiguous) from hookgate.attempts a
@@ -154,7 +158,8 @@ pub(crate) async fn list(
                               -- If no state is requested, hide idle lanes unless they have a dead job that is not dismissed.
                               else coalesce(v.state = $6, l.state <> 'idle'
                                             or exists (select from hookgate.dead d
-                                                        where d.lane = l.lane and d.dismissed_at is null)) end
+                                                        where d.lane = l.lane and d.dismissed_at is null
+                                                          and d.redriven_to is null)) end
           order by c.lane limit $7",
         examined(filter, "$8::text")
     );

@@ -298,3 +298,42 @@ async fn a_redrive_scans_past_more_unmovable_jobs_than_its_batch_limit() {
     );
     gateway.shutdown().await;
 }
+
+#[tokio::test]
+async fn moved_jobs_run_before_the_newer_events_of_their_object() {
+    let (database, pool) = database_with_effects().await;
+    let send = async |gateway: &hookgate::Running, n: i64| {
+        let event = json!({
+            "id": format!("evt_{n}"), "object": "event", "type": "invoice.updated", "created": 1_700_000_000 + n,
+            "data": {"object": {"id": "in_1", "object": "invoice"}},
+        });
+        let answer = Signed::stripe(event.to_string())
+            .send(gateway.ingest_addr().unwrap())
+            .await;
+        answer.id().to_owned()
+    };
+
+    let (old, _calls) = controlled_handler(on("stripe", &["*"]).name("old"));
+    let before = start(&database, "", vec![old]).await;
+    post(&before, "pause", json!({"all": true})).await;
+    let mut ids = vec![send(&before, 1).await, send(&before, 2).await];
+    before.shutdown().await;
+
+    let (new, mut calls) = controlled_handler(on("stripe", &["*"]).name("new"));
+    let gateway = start(&database, "", vec![new]).await;
+    ids.push(send(&gateway, 3).await);
+    post(&gateway, "handlers/old/redrive", json!({"to": "new"})).await;
+    let lanes = get(&gateway, "lanes?handler=new").await;
+    assert_eq!(lanes["items"].as_array().unwrap().len(), 1, "{lanes}");
+
+    post(&gateway, "resume", json!({"all": true})).await;
+    for id in &ids {
+        let call = calls.next().await;
+        assert_eq!(&call.delivery.to_string(), id);
+        call.succeed();
+    }
+    eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
+    // A moved job leaves no gap in its old lane.
+    assert_eq!(get(&gateway, "lanes").await["items"], json!([]));
+    gateway.shutdown().await;
+}
