@@ -98,9 +98,13 @@ async fn one_event_at_two_endpoints_has_two_receipts_lanes_and_keys() {
 #[tokio::test]
 async fn a_handler_added_after_an_endpoint_gets_its_events_and_conflicts() {
     let database = database().await;
+    // A source's first handler would also get the earlier event, at a time that the test can't control.
+    let first = on("shop", &["other"])
+        .name("first")
+        .run(async |_: Raw, _: &mut Context| Ok(()));
     let template = format!("{SHOP}on_conflict = 'process'\n");
     let (gateway, pool) = (
-        start(&database, &template, vec![]).await,
+        start(&database, &template, vec![first]).await,
         database.pool().await,
     );
     let (acme, bolt) = (
@@ -115,13 +119,18 @@ async fn a_handler_added_after_an_endpoint_gets_its_events_and_conflicts() {
     )
     .await;
     assert_eq!(
-        count(&pool, "subscriptions where parent is not null").await,
-        0,
+        count(
+            &pool,
+            "subscriptions u join hookgate.handlers h on h.id = u.handler where h.name = 'late'"
+        )
+        .await,
+        1,
         "a new handler writes one row"
     );
     let as_a_former_release = "\
         insert into hookgate.subscriptions (source, handler, patterns, ordering)
-        select s.id, h.id, h.patterns, h.ordering from hookgate.sources s, hookgate.handlers h where s.name = 'shop.bolt'";
+        select s.id, h.id, h.patterns, h.ordering from hookgate.sources s, hookgate.handlers h
+         where s.name = 'shop.bolt' and h.name = 'late'";
     execute(&pool, as_a_former_release).await;
     let other_body = acme
         .event("1", "push", "{}")
