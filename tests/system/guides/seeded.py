@@ -41,7 +41,6 @@ class Gateway:
             HOOKGATE__SERVER__OPERATOR=self.operator,
         )
         self.numbers = itertools.count(1)
-        (folder / "shop.secret").write_text(SECRET)
         self.configure()
 
     def configure(self, extra: str = "") -> None:
@@ -105,10 +104,9 @@ class Gateway:
         return self.held_call("refund")
 
     def refusal(self) -> str:
-        """A request that is signed with a secret that the gateway gets at its next reload."""
-        (self.folder / "shop.secret").write_text(f"{SECRET}{next(self.numbers)}")
+        """A request that no secret verifies, so the gateway never releases it."""
         with self.new_in("refusals/kept") as found:
-            run([self.hookgate, "send", "shop", "invoice.paid"], self.folder, self.env, codes=[1, 4])
+            self.run("send", "shop", "invoice.paid", "--tamper")
         return found[0]
 
     def legal_hold(self) -> str:
