@@ -66,8 +66,11 @@ pub async fn must_exist(
     )
     .await?;
     let missing = match (handler, source) {
-        (Some(_), _) if !is_handler => {
-            "there is no handler of this name; GET /api/v1/handlers lists them"
+        (Some(handler), _) if !is_handler => {
+            return Err(ApiError::Unknown(format!(
+                "there is no handler named '{}'; GET /api/v1/handlers lists them",
+                handler.escape_debug()
+            )));
         }
         (_, Some(_)) if !is_source => {
             "there is no source of this name; GET /api/v1/sources lists them"

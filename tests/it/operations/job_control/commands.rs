@@ -53,10 +53,7 @@ async fn the_cli_pauses_lists_cancels_and_redrives_jobs_and_retires_a_handler() 
         "{err}"
     );
     let (code, _, err) = run(&gateway, "pause --handler odd").await;
-    assert!(
-        code == 5 && err.contains("no handler of this name"),
-        "{err}"
-    );
+    assert!(code == 5 && err.contains("no handler named 'odd'"), "{err}");
 
     for n in 1..=3 {
         deliver(&gateway, n, "in_1").await;
