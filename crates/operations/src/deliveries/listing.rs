@@ -241,7 +241,7 @@ async fn fill_missing_keys(
 /// Selects the rows of another list, such as jobs, by their deliveries.
 pub(crate) struct ByDelivery {
     filter: Filter,
-    range: scan::Range,
+    range: Range,
 }
 
 impl ByDelivery {
@@ -249,7 +249,10 @@ impl ByDelivery {
         let (after, before) = (parameters.bound("after")?, parameters.bound("before")?);
         Ok(Self {
             filter: Filter::parse(&DeliveryFilter::shared(parameters))?,
-            range: scan::Range::below(after.unwrap_or_default(), before.unwrap_or(Uuid::max())),
+            range: Range {
+                from: after.unwrap_or_default(),
+                below: before.unwrap_or(Uuid::max()),
+            },
         })
     }
 
@@ -279,8 +282,32 @@ impl ByDelivery {
         };
         Ok(Self {
             filter: Filter::parse(&of_job)?,
-            range: scan::Range::below(Uuid::nil(), Uuid::max()),
+            range: Range {
+                from: Uuid::nil(),
+                below: Uuid::max(),
+            },
         })
+    }
+
+    /// The only deliveries that may match, if the filter has an ordering key and they fit into one window. A list then
+    /// needs to read only their rows, however large the backlog is. The caller must not hold a connection.
+    pub(crate) async fn candidates(
+        &self,
+        operator: &Operator,
+    ) -> Result<Option<Vec<Uuid>>, ApiError> {
+        if self.filter.key.is_none() {
+            return Ok(None);
+        }
+        let (range, None) = fill_missing_keys(operator, self.range, &self.filter).await? else {
+            return Ok(None);
+        };
+
+        let mut tx = operator.read().await?;
+        let prefilter = self.filter.prefilter(&mut tx).await?;
+        let scan = (range.scanned(), Order::NewestFirst);
+        let window = lookup::window(&mut tx, &prefilter, scan, MAX_INDEXED_CANDIDATES).await?;
+        let has_all = window.is_listed() && window.end.is_none();
+        Ok(has_all.then(|| window.listed().to_vec()))
     }
 
     /// How many rows to give to [`Self::keep`] for a page of `limit`. SQL checks many at once, whereas errors and bodies
@@ -302,7 +329,7 @@ impl ByDelivery {
         job: fn(&T) -> JobRef<'_>,
     ) -> Result<Page<T>, ApiError> {
         let rows = &mut page.items;
-        rows.retain(|row| self.range.contains(job(row).delivery));
+        rows.retain(|row| self.range.scanned().contains(job(row).delivery));
 
         if let Some(condition) = self.filter.field.take() {
             retain_by_body(operator, &condition, rows, job).await?;

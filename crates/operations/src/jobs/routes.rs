@@ -73,9 +73,13 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         .unwrap_or(LAST);
     let by_delivery = ByDelivery::from_parameters(&parameters)?;
     let rows = by_delivery.rows_to_examine(limit);
+    let deliveries = by_delivery.candidates(&operator).await?;
 
     let mut tx = operator.read().await?;
-    let filter = filter(&mut tx, &parameters).await?;
+    let filter = Filter {
+        deliveries,
+        ..filter(&mut tx, &parameters).await?
+    };
     // A filtered search scans at most `MAX_SCANNED_JOBS` rows. If the page is not full, the next page starts where the scan
     // ended.
     let (end, examined) = match filter.is_open() {
@@ -134,8 +138,8 @@ async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filt
         state: parameters.word("state")?,
         due: parameters.word("due")?.map(|due| due == "now"),
         lane: key.map(storable_key),
-        subscriptions: None,
         tenant: parameters.get("tenant").map(str::to_owned),
+        ..Filter::default()
     };
     if handler.is_some() || source.is_some() {
         let places = registry::subscription_ids(conn, handler, source).await?;

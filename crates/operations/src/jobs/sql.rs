@@ -23,6 +23,8 @@ pub(crate) struct Filter {
     pub(crate) due: Option<bool>,
     /// A scan skips the jobs of other tenants without counting them, so that its cursor tells nothing of them.
     pub(crate) tenant: Option<String>,
+    /// A scan reads only the jobs of these deliveries.
+    pub(crate) deliveries: Option<Vec<Uuid>>,
 }
 
 impl Filter {
@@ -51,6 +53,7 @@ pub(crate) async fn list(
                 (select label from hookgate.lanes where lane = j.lane) as lane, j.seq, j.out_of_order
            from (select * from hookgate.jobs
                   where (delivery, event, subscription, run) < ($1, $2, $3, $4) and {}
+                    and ($12::uuid[] is null or delivery = any($12))
                   order by delivery desc, event desc, subscription desc, run desc
                   limit $5) j
            join hookgate.routes u on u.id = j.subscription
@@ -76,6 +79,7 @@ pub(crate) async fn list(
         limit
     )
     .bind(&filter.tenant)
+    .bind(&filter.deliveries)
     .all(conn)
     .await
 }
@@ -91,13 +95,20 @@ pub(crate) async fn nth_newest(
     let query = format!(
         "select delivery, event, subscription, run from hookgate.jobs
           where (delivery, event, subscription, run) < ($1, $2, $3, $4) and {}
+            and ($7::uuid[] is null or delivery = any($7))
           order by delivery desc, event desc, subscription desc, run desc
           limit 1 offset $5 - 1",
         serves(("subscription", "tenant_key"), "$6::text")
     );
-    sql!(AssertSqlSafe(query), below, rows, &filter.tenant)
-        .optional(conn)
-        .await
+    sql!(
+        AssertSqlSafe(query),
+        below,
+        rows,
+        &filter.tenant,
+        &filter.deliveries
+    )
+    .optional(conn)
+    .await
 }
 
 /// Lists dead jobs with keys less than `below`, newest delivery first. The query scans the primary key backwards.

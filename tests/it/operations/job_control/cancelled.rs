@@ -4,7 +4,7 @@ use hookgate::{Order, on};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::{ask, audited, deliver, get, miscounted, post};
+use super::{ask, audited, deliver, miscounted, post};
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
@@ -237,93 +237,6 @@ async fn a_failing_head_that_is_cancelled_frees_its_lane_at_once() {
     );
     let of_it = format!("select count(*) from hookgate.attempts where delivery = '{id}'");
     assert_eq!(number(&pool, &of_it).await, 2);
-    gateway.shutdown().await;
-}
-
-#[tokio::test]
-async fn unfinished_jobs_are_filtered_and_paginated() {
-    let (database, pool) = database_with_effects().await;
-    let (mail, _calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
-    let (loose, _loose_calls) =
-        controlled_handler(on("stripe", &["*"]).name("loose").order(Order::None));
-    let gateway = start(&database, "", vec![mail, loose]).await;
-    post(&gateway, "pause", json!({"all": true})).await;
-    for n in 1..=5 {
-        deliver(&gateway, n, &format!("in_{}", n % 2)).await;
-    }
-    let count = async |query: &str| {
-        get(&gateway, &format!("jobs?{query}")).await["items"]
-            .as_array()
-            .unwrap()
-            .len()
-    };
-    execute(
-        &pool,
-        "update hookgate.jobs set state = 'waiting', due = now() + interval '1 hour'
-          where ctid = (select ctid from hookgate.jobs where lane is null limit 1)",
-    )
-    .await;
-    assert_eq!(count("").await, 10);
-    assert_eq!(count("handler=mail").await, 5);
-    assert_eq!(count("handler=mail&lane=in_1").await, 3);
-    assert_eq!(count("lane=in_0").await, 2);
-    assert_eq!(count("source=github").await, 0);
-    assert_eq!(
-        (
-            count("state=waiting").await,
-            count("due=later").await,
-            count("due=now").await
-        ),
-        (1, 1, 9)
-    );
-
-    // The limit applies to the jobs that match, and the next page starts after the last of them.
-    let by_key = "handler=mail&key=in_1&limit=2";
-    let first = get(&gateway, &format!("jobs?{by_key}")).await;
-    assert_eq!(first["items"].as_array().unwrap().len(), 2);
-    let next = first["next"].as_str().unwrap();
-    assert_eq!(count(&format!("{by_key}&cursor={next}")).await, 1);
-
-    let (mut seen, mut next) = (Vec::new(), String::new());
-    loop {
-        let page = get(
-            &gateway,
-            &format!("jobs?handler=loose&limit=2&cursor={next}"),
-        )
-        .await;
-        seen.extend(
-            page["items"]
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(|job| job["delivery"].to_string()),
-        );
-        assert!(
-            page["items"]
-                .as_array()
-                .unwrap()
-                .iter()
-                .all(|job| job["paused"] == true),
-            "{page}"
-        );
-        match page["next"].as_str() {
-            Some(cursor) => next = cursor.to_owned(),
-            None => break,
-        }
-    }
-    let mut sorted = seen.clone();
-    sorted.sort();
-    sorted.dedup();
-    sorted.reverse();
-    assert_eq!((seen.len(), &seen), (5, &sorted), "newest first, each once");
-    for (query, said) in [
-        ("state=dead", "state must be one of"),
-        ("due=soon", "due must be"),
-        ("lane", ""),
-    ] {
-        let (status, answer) = ask(&gateway, "GET", &format!("jobs?{query}"), json!(null)).await;
-        assert_eq!(status == 200, said.is_empty(), "{query} {answer}");
-    }
     gateway.shutdown().await;
 }
 

@@ -6,6 +6,7 @@ mod crash_isolation;
 mod first_handler;
 mod held;
 mod identity;
+mod listed;
 mod misbehaving;
 mod paused;
 mod redriven;
