@@ -5,9 +5,14 @@ from pathlib import Path
 
 import processes
 from processes import Command
-from server import Server, filled, free_port, request, write_private
+from server import Server, filled, free_port, quoted, request, write_private
 
-INTAKE_LOGS = {"s3": 'log = "s3"\nurl = "s3://hooks/intake"', "local": 'log = "local"', "off": 'log = "off"'}
+# The gateways' configuration files share a folder, so by default their local logs would too.
+INTAKE_LOGS = {
+    "s3": 'log = "s3"\nurl = "s3://hooks/intake"',
+    "local": 'log = "local"\nfolder = {folder}',
+    "off": 'log = "off"',
+}
 
 # With these variables, a gateway could reach the user's own database or bucket.
 STRAY = ("HOOKGATE__", "HOOKGATE_CONFIG", "HOOKGATE_TOML", "HOOKGATE_PLATFORM", "AWS_", "PG", "DATABASE_URL")
@@ -30,7 +35,7 @@ class Gateway(Server):
             operator_port=self.operator_port,
             url_file=url_file,
             sealing_key_file=sealing_key_file,
-            intake=INTAKE_LOGS[log],
+            intake=INTAKE_LOGS[log].format(folder=quoted(self.folder / "hookgate-intake")),
         )
         write_private(self.config, f"{settings}\n{more}")
 
