@@ -174,17 +174,8 @@ async fn with_signed_decoded_only_a_signature_of_the_decompressed_body_is_accept
     );
     let mut fixture = PassThroughFixture::open(&source).await;
     let plain = r#"{"id":"evt_1","type":"a.b"}"#;
-    let shown = fixture
-        .pass("gzip", &signed_before("before", plain, "gzip", gzip(plain)))
-        .await;
-    assert_eq!(shown["provider_id"], "evt_1");
-    fixture
-        .pass(
-            "not compressed",
-            &Signed::stripe(plain.replace('1', "2")).to("before"),
-        )
-        .await;
 
+    // The rejected requests come first, because a worker goes on writing for some seconds after it has run a job.
     let pool = fixture.database.pool().await;
     let before = every_count(&pool).await;
     let blanks = " ".repeat(1 << 20);
@@ -216,6 +207,17 @@ async fn with_signed_decoded_only_a_signature_of_the_decompressed_body_is_accept
         );
     }
     assert_eq!(every_count(&pool).await, before, "a refusal left a row");
+
+    let shown = fixture
+        .pass("gzip", &signed_before("before", plain, "gzip", gzip(plain)))
+        .await;
+    assert_eq!(shown["provider_id"], "evt_1");
+    fixture
+        .pass(
+            "not compressed",
+            &Signed::stripe(plain.replace('1', "2")).to("before"),
+        )
+        .await;
     fixture.gateway.shutdown().await;
 }
 
