@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use super::outages::fail_for_twenty_minutes;
-use super::{incident_types, looked_again, pager, skip_alert_delays};
+use super::{incident_types, looked_again, pager, skip_alert_delays, skip_resolution_delays};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
@@ -130,6 +130,7 @@ async fn a_single_blocking_event_raises_one_alert_whose_command_skips_it() {
         count(&pool, SUCCEEDED).await
     })
     .await;
+    skip_resolution_delays(&pool).await;
     let resolution: Value = serde_json::from_slice(&alerts.next().await.body).unwrap();
     assert_eq!(resolution["type"], "incident.resolved");
 
