@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{ask, deliver, get, post};
 use crate::support::controlled_handler::controlled_handler;
-use crate::support::gateway::start;
+use crate::support::gateway::{Signed, start};
 use crate::support::work::{database_with_effects, execute};
 
 #[tokio::test]
@@ -119,5 +119,61 @@ async fn the_first_page_has_the_jobs_of_a_key_however_large_the_backlog() {
     let unknown = get(&gateway, "jobs?key=in_3").await;
     assert_eq!(unknown["items"], json!([]));
     assert!(unknown["next"].is_null(), "{unknown}");
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn jobs_are_found_by_their_handlers_own_key() {
+    let (database, _pool) = database_with_effects().await;
+    let by_customer = on("stripe", &["*"])
+        .name("ledger")
+        .ordering_key(&["json:/data/object/customer"]);
+    let (ledger, _calls) = controlled_handler(by_customer);
+    let gateway = start(&database, "", vec![ledger]).await;
+    post(&gateway, "pause", json!({"all": true})).await;
+    let mut ids = Vec::new();
+    for (n, customer) in ["cus_1", "cus_2", "cus_1"].into_iter().enumerate() {
+        let invoice = json!({"object": "invoice", "id": format!("in_{n}"), "customer": customer});
+        let event =
+            json!({"id": format!("evt_{n}"), "type": "invoice.paid", "data": {"object": invoice}});
+        let answer = Signed::stripe(event.to_string())
+            .send(gateway.ingest_addr().unwrap())
+            .await;
+        ids.push(answer.id().to_owned());
+    }
+
+    let page = get(&gateway, "jobs?key=cus_1").await;
+    let jobs = page["items"].as_array().unwrap();
+    let found: Vec<_> = jobs.iter().map(|job| &job["delivery"]).collect();
+    assert_eq!(found, [&ids[2], &ids[0]]);
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn every_job_is_listed_of_a_key_with_too_many_deliveries_for_the_index() {
+    let (database, pool) = database_with_effects().await;
+    let (mail, _calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(Order::None));
+    let gateway = start(&database, "", vec![mail]).await;
+    post(&gateway, "pause", json!({"all": true})).await;
+    let original = deliver(&gateway, 1, "in_1").await;
+    deliver(&gateway, 2, "in_2").await;
+    let new_id = format!("('{}' || lpad(to_hex(n), 12, '0'))::uuid", &original[..24]);
+    for (table, column) in [("deliveries", "id"), ("jobs", "delivery")] {
+        let copy = format!(
+            "insert into hookgate.{table}
+             select copy.* from hookgate.{table} t, generate_series(1, 1100) n,
+                                jsonb_populate_record(t, jsonb_build_object('{column}', {new_id})) copy
+              where t.{column} = '{original}'"
+        );
+        execute(&pool, &copy).await;
+    }
+
+    let (mut listed, mut cursor) = (0, Some(String::new()));
+    while let Some(next) = cursor {
+        let page = get(&gateway, &format!("jobs?key=in_1&limit=200&cursor={next}")).await;
+        listed += page["items"].as_array().unwrap().len();
+        cursor = page["next"].as_str().map(str::to_owned);
+    }
+    assert_eq!(listed, 1101);
     gateway.shutdown().await;
 }

@@ -213,6 +213,20 @@ async fn no_route_shows_or_changes_anything_of_another_tenant() {
     fixture.gateway.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_finds_only_its_own_jobs_by_key() {
+    let fixture = TenantFixture::new().await;
+    for (token, key, jobs) in [
+        (ADMIN, "globex-mark", 1),
+        (ACME, "acme-mark", 1),
+        (ACME, "globex-mark", 0),
+    ] {
+        let found = items(&fixture.gateway, token, &format!("jobs?key={key}")).await;
+        assert_eq!(found.len(), jobs, "{key} with {token}");
+    }
+    fixture.gateway.shutdown().await;
+}
+
 /// A search that gives up names the last row that it examined.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
