@@ -126,7 +126,7 @@ test('a replay confirmed as 3 runs those 3 despite a wrong clock, and links to e
   const failed = page.getByRole('link', { name: '1 failed again' });
   await failed.waitFor();
   await page.getByRole('link', { name: '2 succeeded' }).waitFor();
-  assert.equal(await page.locator('main .badge').innerText(), 'failed again');
+  await page.locator('main .badge', { hasText: 'failed again' }).waitFor();
   assert.deepEqual(await violations(page), []);
 
   await failed.click();
