@@ -150,7 +150,7 @@ async fn jobs_are_found_by_their_handlers_own_key() {
 }
 
 #[tokio::test]
-async fn every_job_is_listed_of_a_key_with_too_many_deliveries_for_the_index() {
+async fn all_jobs_of_a_key_are_listed_however_many_deliveries_it_has() {
     let (database, pool) = database_with_effects().await;
     let (mail, _calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(Order::None));
     let gateway = start(&database, "", vec![mail]).await;
