@@ -215,8 +215,9 @@ impl Monitor {
     ) -> sqlx::Result<Vec<Finding>> {
         let receiving = &self.vitals.receiving;
         incidents::record_activity(tx, &receiving.heard()).await?;
-        let mut findings = attention::find_for_alerts(tx, receiving, dashboard_url).await?;
-        findings.extend(attention::no_worker(tx, self.lease).await?);
+        // Workers are checked first. If one returns during the checks, the symptoms must not be left without their cause.
+        let mut findings = Vec::from_iter(attention::no_worker(tx, self.lease).await?);
+        findings.extend(attention::find_for_alerts(tx, receiving, dashboard_url).await?);
 
         let mut notices: Vec<Problem> = Vec::new();
         for finding in &mut findings {

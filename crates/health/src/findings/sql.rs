@@ -13,8 +13,7 @@ use hookgate_store::sql::admin::notices;
 use hookgate_store::sql::config::sources::under;
 use hookgate_store::sql::queue::blocked_lanes::BLOCKING_JOBS;
 use hookgate_store::sql::queue::holds::MAY_HAVE_RUN;
-use hookgate_store::sql::queue::resumes;
-use hookgate_store::sql::queue::unserved::GRACE_PERIOD;
+use hookgate_store::sql::queue::{resumes, unserved};
 use hookgate_store::sql::retention::partitions::{first_id_at, now};
 use hookgate_store::sql::search::{MAX_EXAMINED_ROWS, Stamp, state};
 use hookgate_store::sql::sql;
@@ -104,7 +103,7 @@ pub(super) struct Backlog {
     pub(super) takes_alerts: bool,
     pub(super) is_pulled: bool,
     pub(super) is_subscribed: bool,
-    /// Set if the handler has had no worker for longer than [`GRACE_PERIOD`].
+    /// Set if the handler has had no worker for longer than [`unserved::GRACE_PERIOD`].
     pub(super) unserved_since: Option<Stamp>,
     pub(super) jobs: i64,
     pub(super) held: i64,
@@ -133,6 +132,7 @@ pub(super) struct Backlog {
 pub(super) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Result<Vec<Backlog>> {
     let resumed_lanes = resumes::lanes_sql();
     let resumed_at = resumes::resumed_at_sql("routes", "c.tenant_key");
+    let is_unserved = unserved::is_unserved_sql();
     let query = format!(
         "with counted as (
              select j.subscription, j.tenant_key, count(*) as jobs, count(*) filter (where j.state = 'held') as held,
@@ -176,7 +176,7 @@ pub(super) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
          )
          select h.name as handler, h.sources = $1 as takes_alerts, h.kind = 'pull' as is_pulled,
                 h.id in (select handler from hookgate.subscriptions where parent is null and active) as is_subscribed,
-                case when h.unserved_since < now() - $3 then h.unserved_since end as unserved_since,
+                case when {is_unserved} then h.unserved_since end as unserved_since,
                 coalesce(s.jobs, 0)::bigint as jobs, coalesce(s.held, 0)::bigint as held,
                 coalesce(s.uncertain, 0)::bigint as uncertain, coalesce(s.stuck, 0)::bigint as stuck,
                 coalesce(s.lasting, 0)::bigint as lasting,
@@ -185,7 +185,7 @@ pub(super) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
                     as has_jobs_from_incident,
                 coalesce(s.late, 0)::bigint as late,
                 case when not exists (select from hookgate.notices n
-                                       where (n.kind, n.about) = ($4, h.name) and n.seen_at > now() - $2)
+                                       where (n.kind, n.about) = ($3, h.name) and n.seen_at > now() - $2)
                       and not exists (select from hookgate.breakers b
                                        where split_part(b.name, '#', 2) = h.name
                                          and (b.state <> 'closed' and b.failures = 0
@@ -196,15 +196,9 @@ pub(super) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
           where s.handler is not null or h.retired_at is null and h.unserved_since is not null
           order by h.name"
     );
-    sql!(
-        AssertSqlSafe(query),
-        SOURCE,
-        late,
-        GRACE_PERIOD,
-        notices::LIMITED
-    )
-    .all(conn)
-    .await
+    sql!(AssertSqlSafe(query), SOURCE, late, notices::LIMITED)
+        .all(conn)
+        .await
 }
 
 /// The destination of a forward, from the name of its breaker. `None` if the breaker has never counted a failure.

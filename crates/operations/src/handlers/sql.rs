@@ -15,10 +15,10 @@ pub(crate) async fn handlers(
     lease: Duration,
 ) -> sqlx::Result<Vec<DeclaredHandler>> {
     let paused_until = pause_ends::end_sql("h.paused_at");
+    let is_unserved = unserved::is_unserved_sql();
     let query = format!(
         "with lost as materialized (
-             select id from hookgate.handlers
-              where retired_at is null and unserved_since < clock_timestamp() - $2 * interval '1 millisecond'
+             select h.id from hookgate.handlers h where h.retired_at is null and {is_unserved}
          ), waiting as materialized (
              -- Counts jobs only for handlers without a live worker. If there is no such handler, `jobs` is not read.
              select u.handler, count(*) as jobs
@@ -46,13 +46,9 @@ pub(crate) async fn handlers(
                  where u.handler = h.id and u.parent is null and u.active) u on true
           order by h.name"
     );
-    sql!(
-        AssertSqlSafe(query),
-        lease.as_millis() as f64,
-        unserved::GRACE_PERIOD.as_millis() as f64
-    )
-    .all(conn)
-    .await
+    sql!(AssertSqlSafe(query), lease.as_millis() as f64)
+        .all(conn)
+        .await
 }
 
 /// Lists up to 1,000 worker processes, oldest first. External (pull) workers are excluded.

@@ -5,6 +5,7 @@ use std::process::Stdio;
 
 use hookgate::{HandlerError, Running, on};
 use hookgate_config::ProcessRole;
+use hookgate_store::sql::queue::unserved;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -15,6 +16,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{
     Signed, client, config, enable_housekeeping, start, start_with, toml,
 };
+use crate::support::operator::get;
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
@@ -142,6 +144,51 @@ async fn late_jobs_without_a_worker_are_in_the_status_the_metric_and_the_alerts(
         metrics().await.unwrap().contains(series)
     })
     .await;
+    gateway.shutdown().await;
+}
+
+/// Otherwise the end of `workers.none` would leave `handler.unserved` to open a second incident.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handler_is_served_as_soon_as_a_worker_returns() {
+    let database = database().await;
+    let pool = database.pool().await;
+    start(&database, BILLING, Vec::new()).await.shutdown().await;
+    let gateway = without_worker(&database, BILLING).await;
+    send(&gateway, "evt_1").await;
+    let age = "update hookgate.handlers set unserved_since = now() - interval '2 minutes'";
+    eventually(
+        "the handler has no worker",
+        answer(1, &["handler.unserved", "workers.none"]),
+        async || {
+            execute(&pool, age).await;
+            status(&gateway).await
+        },
+    )
+    .await;
+
+    // The lock keeps maintenance from noting that the worker is back.
+    let mut lock = pool.begin().await.unwrap();
+    sqlx::query("select from hookgate.handlers for no key update")
+        .execute(&mut *lock)
+        .await
+        .unwrap();
+    let add_worker = "
+        insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at, schema_version)
+        select gen_random_uuid(), 'worker', 1, '', '{billing}', now() + interval '1 hour', max(version)
+          from hookgate.migrations";
+    execute(&pool, add_worker).await;
+
+    assert_eq!(status(&gateway).await, answer(0, &[]));
+    let handlers = get(&gateway, "handlers").await;
+    let billing = &handlers["items"][0];
+    assert_eq!(
+        (&billing["name"], &billing["handler_unserved"]),
+        (&json!("billing"), &Value::Null)
+    );
+    let in_gauge = unserved::names(&mut lock).await.unwrap();
+    assert!(in_gauge.is_empty(), "{in_gauge:?}");
+
+    lock.rollback().await.unwrap();
     gateway.shutdown().await;
 }
 

@@ -19,6 +19,16 @@ const IS_SERVED: &str = "\
      or h.name in (select unnest(w.handlers) from hookgate.workers w
                     where coalesce(w.leased_until, w.heartbeat_at + $1 * interval '1 millisecond') >= clock_timestamp())";
 
+/// SQL condition: the handler `h` has had no worker for longer than [`GRACE_PERIOD`]. It reads the heartbeats too, because
+/// [`record`] clears `unserved_since` only some time after a worker has returned.
+pub fn is_unserved_sql() -> String {
+    let cutoff = format!("now() - interval '{} seconds'", GRACE_PERIOD.as_secs());
+    format!(
+        "h.unserved_since < {cutoff}
+         and h.name not in (select unnest(w.handlers) from hookgate.workers w where w.heartbeat_at > {cutoff})"
+    )
+}
+
 /// Records when each handler was first found without a live worker. Writes only the rows that change.
 pub async fn record(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<()> {
     let query = format!(
@@ -60,6 +70,7 @@ fn routes_with(table: &str, condition: &str) -> String {
 /// so that only one gateway reports each handler. Jobs are looked for only if there is such a handler, and counted only
 /// for the returned handlers.
 pub async fn take_unreported(conn: &mut PgConnection) -> sqlx::Result<Vec<Unserved>> {
+    let is_unserved = is_unserved_sql();
     let query = format!(
         "with busy as materialized (
              select handler from {} u
@@ -68,24 +79,21 @@ pub async fn take_unreported(conn: &mut PgConnection) -> sqlx::Result<Vec<Unserv
                from (select distinct subscription from hookgate.lanes where state <> 'claimed' and pending > 0) l
          )
          update hookgate.handlers h set unserved_told = true
-          where not h.unserved_told and h.unserved_since < clock_timestamp() - $1 * interval '1 millisecond'
+          where not h.unserved_told and {is_unserved}
             and (select true from busy where handler = h.id)
          returning h.name as handler, h.unserved_since as since,
                    (select count(*) from hookgate.jobs j
                      where (select handler from hookgate.subscriptions where id = j.subscription) = h.id) as jobs",
         routes_with("jobs", "lane is null and state <> 'running'")
     );
-    sql!(AssertSqlSafe(query), GRACE_PERIOD.as_millis() as f64)
-        .all(conn)
-        .await
+    sql!(AssertSqlSafe(query)).all(conn).await
 }
 
 /// All handlers without a worker for longer than [`GRACE_PERIOD`], with or without jobs.
 pub async fn names(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
-    let query = "select name from hookgate.handlers where unserved_since < clock_timestamp() - $1 * interval '1 millisecond'";
-    sql!(query, GRACE_PERIOD.as_millis() as f64)
-        .values(conn)
-        .await
+    let is_unserved = is_unserved_sql();
+    let query = format!("select h.name from hookgate.handlers h where {is_unserved}");
+    sql!(AssertSqlSafe(query)).values(conn).await
 }
 
 /// Returns which of these handlers have unclaimed jobs that have been due for longer than `by`.
