@@ -1,9 +1,11 @@
 //! Crosses each kind of failure with each kind of handler, with busy and rare traffic, and with one or two gateways.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hookgate::Running;
 use serde_json::{Value, json};
+use sqlx::{FromRow, PgPool};
 use uuid::Uuid;
 
 use super::application::{Application, Fault};
@@ -131,9 +133,10 @@ async fn run(traffic: Traffic, gateway_count: usize) {
     }
     for case in &cases {
         assert_alerted_once(case, &alerts);
-        assert_delivered_in_order(case, keys);
+        for key in 0..keys {
+            assert_delivered_in_order(&pool, case, key).await;
+        }
     }
-    assert_eq!(count(&pool, "attempts where out_of_order").await, 0);
     assert!(!pager_destination.has_more());
 
     pull_worker.abort();
@@ -214,24 +217,65 @@ fn assert_alerted_once(case: &Case, alerts: &[Value]) {
     assert!(text.contains(&case.cause), "{text}");
 }
 
-fn assert_delivered_in_order(case: &Case, keys: usize) {
+async fn assert_delivered_in_order(pool: &PgPool, case: &Case, key: usize) {
     let Case { handler, .. } = case;
-    let accepted = case.application.accepted();
+    let sent: Vec<String> = (0..EVENTS_PER_KEY)
+        .map(|number| format!("evt_{key}_{number}"))
+        .collect();
+    let mut received = case.application.accepted();
+    received.retain(|id| sent.contains(id));
 
-    for key in 0..keys {
-        let sent: Vec<String> = (0..EVENTS_PER_KEY)
-            .map(|number| format!("evt_{key}_{number}"))
-            .collect();
-        let mut received: Vec<String> = accepted.clone();
-        received.retain(|id| sent.contains(id));
+    let attempts = attempts(pool, handler, &sent).await;
+    let has_block_for = handler.starts_with("batch") || handler == "ordered-pull";
+    let overtaken = if has_block_for {
+        overtaken_at_the_fix(&attempts, &sent)
+    } else {
+        &[]
+    };
+    let flagged: BTreeSet<&String> = attempts
+        .iter()
+        .filter_map(|attempt| attempt.out_of_order.then_some(&attempt.event))
+        .collect();
+    assert_eq!(flagged, BTreeSet::from_iter(overtaken), "{handler}");
 
-        if handler.starts_with("latest") {
-            assert_eq!(received, sent[EVENTS_PER_KEY - 1..], "{handler}");
-            continue;
-        }
-        if handler.starts_with("unordered") {
-            received.sort();
-        }
-        assert_eq!(received, sent, "{handler}");
+    if handler.starts_with("latest") {
+        assert_eq!(received, sent[EVENTS_PER_KEY - 1..], "{handler}");
+        return;
     }
+    if handler.starts_with("unordered") || !overtaken.is_empty() {
+        received.sort();
+    }
+    assert_eq!(received, sent, "{handler}");
+}
+
+#[derive(Debug, FromRow)]
+struct Attempt {
+    event: String,
+    is_success: bool,
+    out_of_order: bool,
+}
+
+async fn attempts(pool: &PgPool, handler: &str, events: &[String]) -> Vec<Attempt> {
+    let query = "\
+        select d.provider_id as event, a.outcome = 'ok' as is_success, a.out_of_order
+          from hookgate.attempts a
+          join hookgate.deliveries d on d.id = a.delivery
+          join hookgate.subscriptions u on u.id = a.subscription
+          join hookgate.handlers h on h.id = u.handler
+         where h.name = $1 and d.provider_id = any($2)
+         order by a.started_at, a.seq";
+    let query = sqlx::query_as(query).bind(handler).bind(events);
+    query.fetch_all(pool).await.unwrap()
+}
+
+/// After `block_for`, a later event is tried straight after a failing one. If the fix lands between these two attempts,
+/// the later event goes first. Returns the events that were overtaken, and fails if it happened in any other way.
+fn overtaken_at_the_fix<'a>(attempts: &[Attempt], sent: &'a [String]) -> &'a [String] {
+    let first_success = attempts.iter().position(|it| it.is_success).unwrap();
+    let overtaken = &sent[..sent.binary_search(&attempts[first_success].event).unwrap()];
+    assert!(
+        overtaken.is_empty() || overtaken.contains(&attempts[first_success - 1].event),
+        "{attempts:#?}"
+    );
+    overtaken
 }
