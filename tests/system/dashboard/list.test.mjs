@@ -50,6 +50,11 @@ async function send(name, type, city) {
   ids[name] = (await stage.send(partner(JSON.stringify({ type, data: { id: `P-${name}`, city } }), { id: `evt-${name}` }))).id;
 }
 
+async function sendDead(name, city) {
+  await send(name, 'parcel.lost', city);
+  await stage.until(`${name} is dead`, () => stage.sql(`select 1 from hookgate.dead where delivery = '${ids[name]}'`));
+}
+
 /** Waits until the list has exactly these events. */
 function lists(...names) {
   const wanted = names.map((name) => `evt-${name}`).join();
@@ -220,11 +225,20 @@ test('a plan selects what the list does, and offers to run finished handlers aga
 test('a replay of all that match leaves out what arrives after its plan', async () => {
   await visit('since=1h&status=500&error=typeerror&pointer=data.city&equals=Oslo');
   await lists('b');
+
+  // A search of payloads is repeated after a long pause, or after any POST. So the event must fail before the page gets the plan.
+  const sendAfterPlan = async (route) => {
+    const response = await route.fetch();
+    await sendDead('d', 'Oslo');
+    await route.fulfill({ response });
+  };
+  await page.route('**/api/v1/replays', sendAfterPlan, { times: 1 });
+
   const planned = page.waitForRequest((request) => request.method() === 'POST');
   await button('Replay all that match…').click();
   await page.getByRole('dialog').getByText('with HTTP status 500, with “typeerror” in an error, whose data.city is “Oslo”').waitFor();
-  await send('d', 'parcel.lost', 'Oslo');
   await lists('d', 'b');
+
   stage.application.refuses = () => false;
   await page.getByLabel('Reason').fill('address added');
   await page.getByLabel('To confirm, type 1').fill('1');
@@ -278,19 +292,15 @@ test('one filter lists the dead and the retrying deliveries', async () => {
 
 test('rows hold still under the pointer and while some are selected', async () => {
   const row = (name) => page.getByRole('row', { name: `evt-${name}` });
-  const sendDead = async (name) => {
-    await send(name, 'parcel.lost', 'Bergen');
-    await stage.until(`${name} is dead`, () => stage.sql(`select 1 from hookgate.dead where delivery = '${ids[name]}'`));
-  };
   await visit('state=dead');
-  await sendDead('g');
+  await sendDead('g', 'Bergen');
   await lists('g', 'e');
 
   // One row is added above the pointer, and another leaves the list.
   await row('e').hover();
   await says('Live updates paused');
   const position = await row('e').boundingBox();
-  await sendDead('h');
+  await sendDead('h', 'Bergen');
   await stage.command('dead/dismiss', { filter: { ids: [ids.g] }, count: 1 });
   await stage.refresh(page);
   await row('g').getByText('changed').waitFor();
