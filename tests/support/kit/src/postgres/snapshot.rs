@@ -46,7 +46,9 @@ fn location() -> Option<PathBuf> {
 
     let user = rustix::process::geteuid().as_raw();
     let program = std::env::current_exe().ok()?;
-    Some(program.with_file_name(format!("test-cluster-{user}.tar")))
+    // Each test program has a folder of its own: target/debug/build/PACKAGE/HASH/out.
+    let build_folder = program.ancestors().nth(5)?;
+    Some(build_folder.join(format!("test-cluster-{user}.tar")))
 }
 
 /// A change to the migrations rebuilds this program, which makes it newer than the snapshot.
