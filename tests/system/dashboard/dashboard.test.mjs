@@ -199,7 +199,7 @@ test('events that keep failing are on the overview with their cause, and a cance
   const sent = await Promise.all(['failing-1', 'failing-2'].map((name) => stage.send(partner(order(name)))));
   const page = await stage.dashboard('anna');
   const trouble = page.getByRole('listitem').filter({ hasText: 'archive keeps failing on 2 events: 500' });
-  await trouble.getByRole('heading').click({ timeout: 60_000 });
+  await trouble.getByRole('heading').click();
   await trouble.getByText('column "vat_id" does not exist').waitFor();
   await page
     .getByRole('row', { name: 'archive' })

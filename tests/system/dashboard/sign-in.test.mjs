@@ -8,7 +8,7 @@ import { after, afterEach, before, test } from 'node:test';
 import { Provider } from 'oidc-provider';
 
 import { partner, secrets } from './events.mjs';
-import { Stage } from './stage.mjs';
+import { Stage, TIMEOUT_SECONDS } from './stage.mjs';
 
 const HOSTILE = '<img src=x onerror=window.hit=1>';
 /** @type {Record<string, string[]>} */
@@ -99,7 +99,7 @@ function provide(url) {
 /** @param {string} name */
 async function signIn(name, hash = '') {
   const page = await (await stage.browser.newContext()).newPage();
-  page.setDefaultTimeout(15_000);
+  page.setDefaultTimeout(TIMEOUT_SECONDS * 1000);
   await page.goto(home + hash);
   await page.getByRole('button', { name: 'Sign in with single sign-on' }).click();
   await page.getByRole('link', { name, exact: true }).click();

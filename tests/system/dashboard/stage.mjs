@@ -13,6 +13,9 @@ import { secrets } from './events.mjs';
 
 export const tokens = { reader: 'reader-token-of-these-tests', anna: 'operator-token-of-these-tests', olga: 'admin-token-of-these-tests' };
 
+/** How long a test waits for something. Only a failing test should reach it, even on a busy machine. */
+export const TIMEOUT_SECONDS = 60;
+
 // The headless shell is Chromium without the toolbars, which the full browser builds for every session even if headless:
 // https://developer.chrome.com/blog/chrome-headless-shell
 const SHELL = '/usr/bin/chromium-headless-shell';
@@ -94,7 +97,7 @@ export class Stage {
     const path = (route) => join(folder, new URL(route.request().url()).pathname.split('/dashboard/')[1]);
     if (folder) await context.route('**/dashboard/**', (route) => route.fulfill({ path: path(route) }));
     const page = await context.newPage();
-    page.setDefaultTimeout(15_000);
+    page.setDefaultTimeout(TIMEOUT_SECONDS * 1000);
     await page.goto(this.gateway.operator);
     if (name) {
       await page.getByLabel('Token').fill(tokens[name]);
@@ -110,7 +113,7 @@ export class Stage {
   }
 
   /** Polls `holds` until it returns a truthy value. `holds` runs in Node, not in the browser. */
-  async until(what, holds, seconds = 15) {
+  async until(what, holds, seconds = TIMEOUT_SECONDS) {
     for (const end = Date.now() + seconds * 1000; Date.now() < end; await new Promise((resolve) => setTimeout(resolve, 50))) {
       const found = await holds();
       if (found) return found;

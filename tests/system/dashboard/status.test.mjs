@@ -244,7 +244,7 @@ test('an outage keeps its cause while it is muted, and is listed after it resolv
   await button('Unmute', outage).click();
   await outage.getByText('Acknowledged by anna').waitFor();
 
-  await stage.until('a poll has seen it', () => rowCount("open_incidents where state #>> '{impact,cause}' = 'status 500'"), 60);
+  await stage.until('a poll has seen it', () => rowCount("open_incidents where state #>> '{impact,cause}' = 'status 500'"));
   stage.application.refuses = () => false;
   await stage.command('handlers/crm/retry');
   await stage.until('the incident resolves', () => !stage.sql(`${AGE_ABSENT_CAUSES} returning id`).includes('handler_failing:crm'), 120);

@@ -83,7 +83,7 @@ test('incidents and notices are one line each, and an incident can be acknowledg
   const shipping = cards.filter({ hasText: 'shipping' });
   await shipping.getByRole('heading', { name: 'shipping is not called' }).waitFor();
   await shipping.getByText('shipping has 1 dead job').waitFor();
-  await cards.getByRole('heading', { name: 'archive keeps failing on 1 event: 500', exact: true }).waitFor({ timeout: 60_000 });
+  await cards.getByRole('heading', { name: 'archive keeps failing on 1 event: 500', exact: true }).waitFor();
   assert.equal(await cards.count(), 3);
   for (const card of await cards.all()) assert.ok((await card.boundingBox()).height < 50);
 
