@@ -8,7 +8,8 @@ from programs import Failure, eventually
 
 
 @pytest.mark.parametrize(
-    ("way", "order"), [("forward", "none"), ("pull", "none"), ("json", "lane"), ("ndjson", "none")]
+    ("way", "order"),
+    [("forward", "none"), ("pull", "none"), ("json", "lane"), pytest.param("ndjson", "none", marks=pytest.mark.long)],
 )
 def test_each_job_ends_as_its_handler_says(stack, way, order):
     stack.start(f'order = "{order}"', way)
@@ -85,7 +86,7 @@ def test_an_event_that_has_outlived_its_guards_waits(stack):
     assert stack.written() == ["evt_1"]
 
 
-@pytest.mark.parametrize("detour", [False, True])
+@pytest.mark.parametrize("detour", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_no_job_is_done_with_something_left_open(stack, detour):
     stack.start()
     stack.send("evt_1", type="invoice.sent", do="after", detour=detour)
