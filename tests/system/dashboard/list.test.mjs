@@ -226,7 +226,7 @@ test('a replay of all that match leaves out what arrives after its plan', async 
   await visit('since=1h&status=500&error=typeerror&pointer=data.city&equals=Oslo');
   await lists('b');
 
-  // A search of payloads is repeated after a long pause, or after any POST. So the event must fail before the page gets the plan.
+  // The page rarely repeats a search of payloads, but does so after a POST. So the new job must be dead before the plan arrives.
   const sendAfterPlan = async (route) => {
     const response = await route.fetch();
     await sendDead('d', 'Oslo');
