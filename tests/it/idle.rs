@@ -170,7 +170,7 @@ async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
 }
 
 #[tokio::test]
-#[ignore = "slow: measures an idle process"]
+#[ignore = "system: measures an idle process"]
 async fn an_idle_gateway_makes_one_transaction_a_second_and_finds_work_by_polling() {
     tokio::join!(
         rests_and_finds_work_that_nobody_announces(false),

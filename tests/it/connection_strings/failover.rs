@@ -15,7 +15,7 @@ use crate::support::postgres::database;
 use crate::support::postgres_clusters::PostgresClusters;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn every_pool_and_the_listener_follow_the_primary_past_a_silent_host_and_a_standby() {
     let site = PostgresClusters::new().await;
     site.create("first");

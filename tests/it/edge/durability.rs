@@ -148,7 +148,7 @@ async fn at_once(to: SocketAddr, events: Range<usize>) -> Vec<(GatewayResponse, 
 /// Every request in a burst is either stored or refused, even while workers and dashboards load the database
 /// (C03 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: puts the gateway under load"]
+#[ignore = "system: puts the gateway under load"]
 async fn each_request_of_a_burst_is_stored_or_rejected_under_worker_and_dashboard_load() {
     const BURST: usize = 2_000;
     const FEWER: usize = 200;

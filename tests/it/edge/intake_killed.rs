@@ -142,7 +142,7 @@ async fn a_kill_between_commit_and_removal_from_the_intake_log_runs_each_event_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: kills processes"]
+#[ignore = "system: kills processes"]
 async fn kills_while_appending_to_or_draining_the_intake_log_lose_and_duplicate_nothing() {
     let site = Site::new().await;
     let mut acknowledged = Vec::new();

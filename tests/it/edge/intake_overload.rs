@@ -15,7 +15,7 @@ const KEYS: usize = 8;
 const EVENTS: i64 = 10;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: puts the gateway under load"]
+#[ignore = "system: puts the gateway under load"]
 async fn with_intake_overload_a_full_recorder_spools_requests_and_keeps_their_order() {
     for overload in [false, true] {
         let site = Site::new().await;

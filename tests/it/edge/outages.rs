@@ -232,7 +232,7 @@ async fn a_postgres_restart_crash_freeze_or_full_disk_causes_only_timely_503s() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn a_short_outage_leaves_a_notice_only_if_a_webhook_was_rejected() {
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);

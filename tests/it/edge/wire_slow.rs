@@ -132,7 +132,7 @@ async fn a_stalled_or_unfinished_body_gets_408() {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits for real timeouts"]
+#[ignore = "system: waits for real timeouts"]
 async fn a_client_that_never_reads_responses_is_disconnected() {
     let (gateway, to) = gateway(|server| server.stall_timeout = SOON).await;
     let mut sender = Connection::open(to).await;

@@ -140,7 +140,7 @@ async fn execute(options: &PgConnectOptions, statements: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: starts or restores a Postgres of its own"]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn restoring_a_live_backup_keeps_receipts_downstream_keys_and_user_tables() {
     let (place, mut destination) = (Place::new(), Destination::answering(&[]).await);
     let toml = format!(

@@ -84,7 +84,7 @@ async fn a_gateway_that_stays() {
 }
 
 #[tokio::test]
-#[ignore = "slow: kills processes"]
+#[ignore = "system: kills processes"]
 async fn a_killed_postmaster_is_recovered_with_its_data_while_its_backends_still_live() {
     let place = Place::new();
     let server = Embedded::start(&place.options()).await.expect("start");
@@ -111,7 +111,7 @@ async fn a_killed_postmaster_is_recovered_with_its_data_while_its_backends_still
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: kills processes"]
+#[ignore = "system: kills processes"]
 async fn a_running_gateway_restarts_its_killed_postgres_and_keeps_its_data() {
     let place = Place::new();
     let elsewhere = PgConnectOptions::new_without_pgpass().socket("/nowhere");

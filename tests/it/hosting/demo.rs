@@ -47,7 +47,7 @@ async fn the_demo_runs_at_the_configured_ports_in_the_given_database_and_again_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: starts or restores a Postgres of its own"]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn the_demo_leaves_the_database_of_a_gateway_alone() {
     let database = database().await;
     start(&database, "", Vec::new()).await.shutdown().await;

@@ -27,7 +27,7 @@ async fn nothing_is_recorded(pool: &sqlx::PgPool) -> sqlx::Transaction<'static, 
 
 /// Two gateways that store the same events in opposite order must not deadlock (S07 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: puts the gateway under load"]
+#[ignore = "system: puts the gateway under load"]
 async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() {
     let (database, pool) = database_with_effects().await;
     let (handler, _calls) =

@@ -62,7 +62,7 @@ async fn slow_down(pool: &PgPool, table: &str, seconds: u32) {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits for real timeouts"]
+#[ignore = "system: waits for real timeouts"]
 async fn several_concurrent_migrations_succeed_despite_timeouts_and_a_pooler() {
     for is_pooled in [false, true] {
         let database = database().await;

@@ -12,7 +12,7 @@ use crate::support::rows::count;
 use crate::support::work::{execute, number};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: starts or restores a Postgres of its own"]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn gateways_record_and_run_events_without_multixacts_of_shared_locks() {
     let (server, _watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;

@@ -159,7 +159,7 @@ async fn a_wrong_secret_is_alerted_at_a_source_with_little_traffic() {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits for real timeouts"]
+#[ignore = "system: waits for real timeouts"]
 async fn alerts_are_created_only_for_handlers_that_explicitly_subscribe_to_them() {
     let database = database().await;
     let pool = database.pool().await;

@@ -261,7 +261,7 @@ async fn person(bank: Arc<Bank>, operators: [SocketAddr; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: kills processes"]
+#[ignore = "system: kills processes"]
 async fn no_order_is_created_twice_and_every_response_matches_the_ledger() {
     let number = |name: &str, default: u64| {
         std::env::var(name).map_or(default, |text| text.parse().unwrap())

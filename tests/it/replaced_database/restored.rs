@@ -93,7 +93,7 @@ const DUMP: &str = "pg_dump -Fc -f night";
 const SWAP: &str = "createdb new; pg_restore -d new night; dropdb --force live; psql -Xqd postgres -c 'alter database new rename to live'";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: starts or restores a Postgres of its own"]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_restored_database_gets_the_data_key_and_config_before_its_first_delivery() {
     let fixture = RestoreFixture::direct(DUMP).await;
     fixture.run(SWAP);

@@ -57,7 +57,7 @@ fn cancelling(pool: PgPool) -> AbortOnDropHandle<()> {
 const IS_LOST: &str = "query_start < clock_timestamp() - interval '150 ms'";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn neither_a_request_nor_its_retry_is_acknowledged_even_after_the_primary_restarts() {
     let pair = Pair::new().await;
     let gateway = builder(&pair.toml("")).start().await.unwrap();
@@ -117,7 +117,7 @@ async fn neither_a_request_nor_its_retry_is_acknowledged_even_after_the_primary_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn every_kind_of_acknowledgement_and_the_intake_drain_wait_for_the_standby() {
     let pair = Pair::new().await;
     let sources = format!(
@@ -357,7 +357,7 @@ async fn without_a_standby_admin_changes_get_503_and_status_reports_no_missing_p
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn readiness_names_a_missing_standby_even_if_replication_is_not_required() {
     let pair = Pair::new().await;
     let config = toml(&pair.database("app"), "");

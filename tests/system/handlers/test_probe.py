@@ -58,12 +58,10 @@ def test_a_classic_fault_fails_its_own_check(tmp_path, fault):
     assert outcomes == {check: "failed" if check in failing.get(fault, [fault]) else "passed" for check in CHECKS}
 
 
-@pytest.mark.long
 def test_the_packages_pass(stack):
     assert probe(stack.folder, stack.env, stack.command, in_database(stack)) == dict.fromkeys(CHECKS, "passed")
 
 
-@pytest.mark.long
 def test_a_write_that_survives_a_rollback_is_found(stack, capsys):
     # Like a write through another connection, a change to a sequence is not rolled back.
     stack.sql("create sequence writes; select nextval('writes')")

@@ -8,8 +8,7 @@ from programs import Failure, eventually
 
 
 @pytest.mark.parametrize(
-    ("way", "order"),
-    [("forward", "none"), ("pull", "none"), ("json", "lane"), pytest.param("ndjson", "none", marks=pytest.mark.long)],
+    ("way", "order"), [("forward", "none"), ("pull", "none"), ("json", "lane"), ("ndjson", "none")]
 )
 def test_each_job_ends_as_its_handler_says(stack, way, order):
     stack.start(f'order = "{order}"', way)
@@ -76,7 +75,6 @@ def test_nothing_is_written_behind_the_newest(stack):
     eventually("the finding", lambda: "lane.undecided" in str(stack.gateway.api("attention")))
 
 
-@pytest.mark.long
 def test_an_event_that_has_outlived_its_guards_waits(stack):
     stack.start()
     stack.gateway.api("pause", {"all": True})
@@ -87,7 +85,7 @@ def test_an_event_that_has_outlived_its_guards_waits(stack):
     assert stack.written() == ["evt_1"]
 
 
-@pytest.mark.parametrize("detour", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("detour", [False, True])
 def test_no_job_is_done_with_something_left_open(stack, detour):
     stack.start()
     stack.send("evt_1", type="invoice.sent", do="after", detour=detour)
@@ -145,7 +143,6 @@ def test_no_replay_brings_an_older_state_back(stack):
         assert len(stack.written()) == 3
 
 
-@pytest.mark.long
 def test_two_questions_are_asked_once_each(stack):
     stack.start()
     stack.script["evt_1"].append(402)
@@ -158,7 +155,6 @@ def test_two_questions_are_asked_once_each(stack):
     assert (stack.written(), stack.gateway.items("held")) == ([], [])
 
 
-@pytest.mark.long
 def test_no_replaced_handler_brings_an_older_state_back(stack):
     stack.start('order = "latest"')
     stack.script["evt_1"].append(402)
@@ -171,7 +167,6 @@ def test_no_replaced_handler_brings_an_older_state_back(stack):
     assert stack.written() == ["evt_2"]
 
 
-@pytest.mark.long
 def test_a_replay_hides_no_job_that_has_halted_its_lane(stack):
     stack.start('order = "lane"\non_failure = "halt"\nwhen = { json = "/do", exists = false }')
     stack.script["evt_2"].append(500)
@@ -194,7 +189,6 @@ def test_a_handler_sees_what_is_around_a_providers_list(stack, way):
     eventually("the handler", lambda: "for 100% Müller 0" in stack.log.read_text())
 
 
-@pytest.mark.long
 def test_a_confirmed_step_goes_on_after_the_forwards_key_ttl(stack):
     stack.start('idempotent = true\nkey_ttl = "1h"')
     stack.script["evt_1"].append(500)

@@ -12,9 +12,7 @@ from stack import SECRET, Stack
 from web import Request, Response, serving
 
 
-@pytest.mark.parametrize(
-    "way", ["forward", pytest.param("pull", marks=pytest.mark.long), pytest.param("json", marks=pytest.mark.long)]
-)
+@pytest.mark.parametrize("way", ["forward", "pull", pytest.param("json", marks=pytest.mark.long)])
 def test_a_name_in_events_selects_the_same_handler(stack: Stack, way: str) -> None:
     stack.start('events = ["pull_request"]', way, provider="github")
     stack.gateway.run("send", "stripe", "pull_request.opened")

@@ -36,7 +36,7 @@ async fn has_each_effect_once(fixture: &BatchFixture, order: Order) {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits for crash recovery"]
+#[ignore = "system: waits for crash recovery"]
 async fn after_a_crash_in_a_batch_each_event_takes_effect_once() {
     for (order, limits) in both_kinds() {
         let (database, pool) = database_with_effects().await;
@@ -90,7 +90,7 @@ async fn after_a_crash_in_a_batch_each_event_takes_effect_once() {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn a_lost_batch_commit_or_commit_response_duplicates_no_writes() {
     for (order, limits) in both_kinds() {
         for has_committed in [true, false] {

@@ -8,7 +8,7 @@ use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::work::{attempts, database_with_effects, execute, number, unfinished};
 
 #[tokio::test]
-#[ignore = "slow: waits for crash recovery"]
+#[ignore = "system: waits for crash recovery"]
 async fn a_job_that_cannot_be_rescued_does_not_block_the_rescue_of_others() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
@@ -68,7 +68,7 @@ async fn a_job_that_cannot_be_rescued_does_not_block_the_rescue_of_others() {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits for crash recovery"]
+#[ignore = "system: waits for crash recovery"]
 async fn a_rescue_succeeds_even_if_its_attempt_row_cannot_be_written() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;

@@ -21,7 +21,7 @@ async fn impatient(database: &TestDatabase, handler: &Handler) -> Running {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn a_job_cut_off_by_three_new_gateways_is_dead_and_halts_its_lane() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
@@ -80,7 +80,7 @@ async fn a_job_interrupted_repeatedly_by_a_rolling_deploy_stays_ready() {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn a_forward_is_dead_when_its_fifth_gateway_in_a_row_crashes() {
     let (database, pool) = database_with_effects().await;
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();

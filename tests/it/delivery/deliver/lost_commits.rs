@@ -112,7 +112,7 @@ impl LostCommitFixture {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn a_job_does_not_run_again_when_the_response_to_its_commit_is_lost() {
     for order in [Order::None, Order::Lane] {
         for writes in [true, false] {
@@ -147,7 +147,7 @@ async fn a_job_does_not_run_again_when_the_response_to_its_commit_is_lost() {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn after_a_lost_commit_a_job_runs_again_only_if_it_had_writes() {
     for order in [Order::None, Order::Lane] {
         // If the handler made no database writes, the worker only retries storing the result. If it made some, they
@@ -219,7 +219,7 @@ async fn a_failure_counts_once_when_the_response_to_storing_it_is_lost() {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn a_connection_killed_during_commit_neither_loses_nor_duplicates_writes() {
     for order in [Order::None, Order::Lane] {
         let mut fixture = start_fixture(order).await;
@@ -265,7 +265,7 @@ async fn a_connection_killed_during_commit_neither_loses_nor_duplicates_writes()
 const QUIET: Duration = Duration::from_secs(60);
 
 #[tokio::test]
-#[ignore = "slow: starts or restores a Postgres of its own"]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_result_is_on_disk_before_the_next_job_of_its_key_starts() {
     let (server, _watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;

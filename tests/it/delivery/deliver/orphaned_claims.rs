@@ -59,7 +59,7 @@ async fn a_job_whose_claim_was_committed_but_not_confirmed_is_requeued() {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result() {
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
@@ -99,7 +99,7 @@ async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn a_worker_stores_its_results_after_a_database_outage_longer_than_its_lease() {
     const LEASE: Duration = Duration::from_secs(5);
     let folder = fresh_folder();

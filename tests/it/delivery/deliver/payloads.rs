@@ -101,7 +101,7 @@ fn reads_of_one_payload(server: &Embedded) -> usize {
 
 /// Small payloads share 32 MB. With 1,200 claims at once, a payload of 31 KB is above its share.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: puts the gateway under load"]
+#[ignore = "system: puts the gateway under load"]
 async fn many_claims_at_once_lower_the_size_limit_for_payloads_read_with_a_claim() {
     const JOBS: usize = 1200;
     let Some((server, _watchdog, database, pool)) = stage().await else {

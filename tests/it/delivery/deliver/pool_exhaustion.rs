@@ -36,7 +36,7 @@ async fn all_end(pool: &PgPool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: puts the gateway under load"]
+#[ignore = "system: puts the gateway under load"]
 async fn all_jobs_finish_when_a_handler_runs_at_high_concurrency() {
     for order in [Order::Lane, Order::None] {
         let (database, pool) = database_with_effects().await;
@@ -76,7 +76,7 @@ fn writing(name: &str, order: Order) -> Handler {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: puts the gateway under load"]
+#[ignore = "system: puts the gateway under load"]
 async fn handlers_that_write_finish_a_backlog_with_only_two_connections() {
     let (database, pool) = database_with_effects().await;
     let handlers = vec![writing("lane", Order::Lane), writing("alone", Order::None)];
@@ -90,7 +90,7 @@ async fn handlers_that_write_finish_a_backlog_with_only_two_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: puts the gateway under load"]
+#[ignore = "system: puts the gateway under load"]
 async fn ordered_forwards_with_default_settings_work_off_a_backlog_beside_handlers() {
     let (database, pool) = database_with_effects().await;
     let destination = Destination::answering(&[]).await;

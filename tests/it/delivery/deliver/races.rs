@@ -22,7 +22,7 @@ async fn short_leased(database: &TestDatabase, order: Order) -> (Running, Calls)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn a_worker_whose_heartbeats_are_blocked_starts_no_jobs_and_another_takes_over() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;

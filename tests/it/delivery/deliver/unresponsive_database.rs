@@ -25,7 +25,7 @@ async fn listening(database: &TestDatabase, handler: Handler) -> Running {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn a_worker_replaces_unresponsive_connections_and_finishes_its_jobs() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
@@ -76,7 +76,7 @@ async fn a_worker_replaces_unresponsive_connections_and_finishes_its_jobs() {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn a_silent_listen_connection_is_replaced_long_before_the_next_poll() {
     let (database, pool) = database_with_effects().await;
     let (proxy, through) = Proxy::before(&database).await;

@@ -175,7 +175,7 @@ async fn a_shorter_retention_is_announced_can_be_reverted_and_applies_once_confi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: kills processes"]
+#[ignore = "system: kills processes"]
 async fn a_higher_releases_shorter_retention_applies_after_three_days_unless_reverted() {
     enable_housekeeping();
     let database = database().await;

@@ -560,7 +560,7 @@ async fn after_a_rollback_by_restart_missed_events_are_reported_until_replayed_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: kills processes"]
+#[ignore = "system: kills processes"]
 async fn a_lower_release_that_starts_alone_becomes_active_and_runs_missed_events() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;

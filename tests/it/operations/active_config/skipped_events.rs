@@ -94,7 +94,7 @@ impl Releases {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: kills processes"]
+#[ignore = "system: kills processes"]
 async fn events_dropped_by_a_wrong_ordering_key_are_reported_after_a_rollback() {
     for (source, handler) in [([BY_ID, BY_TYPE], ["", ""]), (["", ""], [BY_ID, BY_TYPE])] {
         let (database, destination) = (database().await, Destination::answering(&[]).await);
@@ -171,7 +171,7 @@ async fn events_dropped_by_a_rolled_back_transform_are_reported_until_replayed()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: kills processes"]
+#[ignore = "system: kills processes"]
 async fn events_dropped_by_successive_configs_are_listed_once_an_earlier_config_returns() {
     let [right, other_script, other_order] =
         [(SKIPS, "lane"), (SKIPS_TOO, "lane"), (SKIPS, "latest")]
@@ -185,7 +185,7 @@ async fn events_dropped_by_successive_configs_are_listed_once_an_earlier_config_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: kills processes"]
+#[ignore = "system: kills processes"]
 async fn transforms_are_compared_by_text_and_a_rollback_counts_in_either_direction() {
     let limited = format!("{SKIPS}\ntransform_limits = {{ time = '2s' }}");
     assert_eq!(
@@ -245,7 +245,7 @@ async fn events_dropped_by_a_wrong_source_key_get_a_warning_and_erased_ones_coun
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: kills processes"]
+#[ignore = "system: kills processes"]
 async fn an_event_dropped_again_is_reported_again_unless_it_was_handled_or_erased() {
     let mut releases = Releases::new().await;
     releases.start(0, "", "").await.stop();

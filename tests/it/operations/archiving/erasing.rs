@@ -247,7 +247,7 @@ async fn archived_messages_are_erased_and_held_with_their_originating_delivery()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn an_erasure_waits_while_the_archive_is_unavailable_unconfigured_or_damaged() {
     let (database, pool, s3, first) = archived(2).await;
     s3.stop();

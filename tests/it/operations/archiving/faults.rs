@@ -30,7 +30,7 @@ async fn failure(pool: &PgPool) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn a_failing_bucket_keeps_the_day_in_postgres_and_the_cause_is_reported() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
@@ -123,7 +123,7 @@ async fn startup_fails_if_the_archive_bucket_is_missing_or_versioned() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: waits for crash recovery"]
+#[ignore = "system: waits for crash recovery"]
 async fn crashes_during_archiving_neither_lose_nor_duplicate_deliveries() {
     let (database, s3) = (database().await, S3::start().await);
     let (pool, file) = (database.pool().await, format!("{ARCHIVE}{}", s3.section()));

@@ -208,7 +208,7 @@ async fn quarantine_can_be_disabled_for_one_source_or_for_all() {
 /// While the quarantine can't be written to, all requests still get their usual responses. Refused requests that could
 /// not be stored are counted.
 #[tokio::test]
-#[ignore = "slow: puts the gateway under load"]
+#[ignore = "system: puts the gateway under load"]
 async fn a_blocked_quarantine_delays_no_requests_and_its_losses_are_counted() {
     metric::counting();
     let database = database().await;

@@ -25,7 +25,7 @@ async fn stopped_while<F: Fake>(events: i64) -> RepairFixture<F> {
 }
 
 #[tokio::test]
-#[ignore = "slow: waits through an outage"]
+#[ignore = "system: waits through an outage"]
 async fn a_start_recovers_the_events_missed_while_the_gateway_was_stopped() {
     let (stripe, github) = tokio::join!(stopped_while::<Stripe>(120), stopped_while::<GitHub>(90));
     assert!(

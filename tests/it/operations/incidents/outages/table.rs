@@ -55,7 +55,7 @@ async fn every_outage_alerts_once_and_drains_in_order_with_busy_traffic_and_two_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: waits for alerts"]
+#[ignore = "system: waits for alerts"]
 async fn every_outage_alerts_once_and_drains_in_order_with_rare_traffic_and_one_gateway() {
     run(Traffic::Rare, 1).await;
 }
