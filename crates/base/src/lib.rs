@@ -25,6 +25,7 @@ pub mod handler_protocol;
 pub mod headers;
 pub mod hops;
 pub mod judge;
+pub mod intervals;
 pub mod jwt;
 mod lock;
 pub mod lookup_wait;
