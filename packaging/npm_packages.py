@@ -33,7 +33,7 @@ def build(release: Release, out: Path) -> None:
 
     def launcher(fields: dict[str, object]) -> Files:
         files = {"hookgate.mjs": (HERE / "npm/hookgate.mjs").read_bytes(), "LICENSE": release.licenses["LICENSE"]}
-        return package("hookgate", {"bin": {"hookgate": "hookgate.mjs"}, "engines": {"node": ">=18"}} | fields, files)
+        return package("hookgate", {"bin": {"hookgate": "hookgate.mjs"}, "engines": {"node": ">=26"}} | fields, files)
 
     programs = {name_of(other): VERSION for other in PLATFORMS}
     for_registry = launcher({"os": sorted({other.os for other in PLATFORMS}), "optionalDependencies": programs})
