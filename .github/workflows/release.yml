@@ -1,4 +1,5 @@
 # Builds, checks and publishes a release when a tag such as v0.1.0 is pushed. packaging/README.md says what it needs.
+# It restores no cache, so that nothing from another run gets into a release.
 name: release
 
 on:
@@ -18,7 +19,7 @@ jobs:
   source:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: The tag names the version of the crates and of the chart
@@ -31,7 +32,7 @@ jobs:
       - name: Each crate builds from its archive
         run: cargo publish --workspace --locked --dry-run
       - run: helm package deploy/helm/hookgate --destination chart
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: chart
           path: chart
@@ -42,20 +43,26 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-15-intel]
     runs-on: ${{ matrix.runner }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.15"
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: rustup update stable
       - if: runner.os == 'Linux'
         run: sudo packaging/install-tools
+      # Homebrew would compile Postgres on Intel Macs: https://github.com/Homebrew/homebrew-core/blob/main/Formula/p/postgresql@19.rb
       - if: runner.os == 'macOS'
-        run: brew install postgresql@17
+        id: postgres
+        uses: mamba-org/setup-micromamba@v3
+        with:
+          environment-name: postgres
+          create-args: postgresql
+          init-shell: none
       - if: runner.os == 'Linux'
         name: Build and check, as root for the containers
         run: |
@@ -64,8 +71,10 @@ jobs:
           sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" packaging/check
       - if: runner.os == 'macOS'
         name: Build and check
+        env:
+          HOOKGATE_PG_BIN: ${{ steps.postgres.outputs.environment-path }}/bin
         run: packaging/build && packaging/check
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.runner }}
           # Each machine builds the npm launcher and the packages for handlers, but only one may hand them on.
@@ -83,7 +92,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           path: dist
           merge-multiple: true
@@ -104,7 +113,7 @@ jobs:
     permissions:
       packages: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           path: dist
           merge-multiple: true
@@ -136,7 +145,7 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           path: dist
           merge-multiple: true
@@ -155,11 +164,11 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           path: dist
           merge-multiple: true
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
           registry-url: https://registry.npmjs.org
@@ -183,7 +192,7 @@ jobs:
     timeout-minutes: 300
     environment: release
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup update stable
