@@ -47,7 +47,8 @@ def patroni() -> Path:
 
 def postgres() -> Path:
     """The folder of the server's programs."""
-    folders = [*sorted(Path("/usr/lib/postgresql").glob("1[4-8]/bin"), reverse=True), *Path("/usr").glob("pgsql-*/bin")]
+    debian = sorted(Path("/usr/lib/postgresql").glob("[1-9][0-9]/bin"), reverse=True)
+    folders = [*debian, *Path("/usr").glob("pgsql-*/bin")]
     initdb = provide("initdb", "--version", (14, 0), lambda: from_conda("postgresql=17", "initdb"), also=folders)
     return initdb.resolve().parent
 

@@ -13,7 +13,7 @@ pub enum EmbeddedError {
     #[error(
         "no Postgres server ({wanted}) was found{looked}{fetch}. To get a server, install one \
          (Debian and Ubuntu: `apt-get install postgresql`; Fedora and RHEL: `dnf install postgresql-server`; \
-         Alpine: `apk add postgresql`; macOS: `brew install postgresql@17`), \
+         Alpine: `apk add postgresql`; macOS: `brew install postgresql@19`), \
          or name the folder of its programs in HOOKGATE_PG_BIN, \
          or set `database.url` to a Postgres that already runs"
     )]

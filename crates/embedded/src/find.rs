@@ -10,8 +10,9 @@ use super::fetch::fetch;
 use super::folder::Folder;
 use super::{EmbeddedError, Options, cache};
 
-/// The major versions that hookgate is tested with.
-const SUPPORTED: std::ops::RangeInclusive<u32> = 14..=18;
+/// The major versions that hookgate supports. A newer one is used only if `pg_bin` names it, because a cluster can't be
+/// moved back to an older version.
+const SUPPORTED: std::ops::RangeInclusive<u32> = 14..=19;
 
 /// The folders where distributions install Postgres. Each tuple has a parent folder, a name prefix for that folder's
 /// entries, and the subfolder with the programs. An empty prefix matches every entry.
@@ -68,6 +69,23 @@ impl Search {
         }
     }
 
+    fn warn_about_newer_servers(&self, is_named: bool) {
+        let outcome = if is_named {
+            "using it, because `database.pg_bin` names it"
+        } else {
+            "set `database.pg_bin` to use it anyway"
+        };
+        for server in &self.found {
+            if server.major > *SUPPORTED.end() {
+                tracing::warn!(
+                    "Postgres {} in {} is newer than this hookgate supports; {outcome}",
+                    server.major,
+                    server.folder.display()
+                );
+            }
+        }
+    }
+
     /// Returns the best server that was found, or else downloads one.
     async fn finish(
         mut self,
@@ -76,8 +94,13 @@ impl Search {
         account: Account,
         needed: Option<u32>,
     ) -> Result<Binaries, EmbeddedError> {
+        let is_named = options.pg_bin.is_some();
+        if needed.is_none() {
+            self.warn_about_newer_servers(is_named);
+        }
+
         // Never download a server if the user set `pg_bin`, even if that folder has no usable server.
-        if choose(&self.found, needed).is_none() && options.fetch && options.pg_bin.is_none() {
+        if choose(&self.found, needed, is_named).is_none() && options.fetch && !is_named {
             match fetch(options, folder, account, needed.unwrap_or(*SUPPORTED.end())).await {
                 Ok(programs) => self.look_in(&programs, account).await,
                 Err(reason) => self
@@ -86,7 +109,7 @@ impl Search {
             }
         }
 
-        choose(&self.found, needed).ok_or_else(|| {
+        choose(&self.found, needed, is_named).ok_or_else(|| {
             let problems = self
                 .problems
                 .iter()
@@ -141,7 +164,7 @@ pub(super) async fn obtain_anywhere(
         .chain(places(options, folder).await)
     {
         search.look_in(&place, account).await;
-        if let Some(chosen) = choose(&search.found, Some(needed)) {
+        if let Some(chosen) = choose(&search.found, Some(needed), false) {
             return Ok(chosen);
         }
     }
@@ -155,10 +178,11 @@ fn last_used(folder: &Folder) -> Option<PathBuf> {
 }
 
 /// Picks the newest supported Postgres installation. If a cluster already exists, only its major version (`needed`) is
-/// accepted.
-fn choose(found: &[Binaries], needed: Option<u32>) -> Option<Binaries> {
+/// accepted. If the user named the installation, it may be newer than the supported versions.
+fn choose(found: &[Binaries], needed: Option<u32>, is_named: bool) -> Option<Binaries> {
     let fits = |candidate: &&Binaries| match needed {
         Some(major) => candidate.major == major,
+        None if is_named => candidate.major >= *SUPPORTED.start(),
         None => SUPPORTED.contains(&candidate.major),
     };
     // On a tie, `max_by_key` returns the last element. The list is reversed, so that the installation found first wins.
@@ -313,18 +337,32 @@ mod tests {
             server("/a", 15),
             server("/b", 17),
             server("/c", 17),
-            server("/d", 19),
+            server("/d", SUPPORTED.end() + 1),
             server("/e", 13),
         ];
-        assert_eq!(choose(&found, None), Some(server("/b", 17)));
-        assert_eq!(choose(&[server("/d", 19)], None), None);
+        assert_eq!(choose(&found, None, false), Some(server("/b", 17)));
+        let found = [server("/a", 18), server("/b", 19)];
+        assert_eq!(choose(&found, None, false), Some(server("/b", 19)));
+    }
+
+    #[test]
+    fn a_newer_server_is_chosen_only_if_it_is_named_or_the_cluster_needs_it() {
+        let major = SUPPORTED.end() + 1;
+        let found = [server("/a", major)];
+        assert_eq!(choose(&found, None, false), None);
+        assert_eq!(choose(&found, None, true), Some(server("/a", major)));
+        assert_eq!(
+            choose(&found, Some(major), false),
+            Some(server("/a", major))
+        );
+        assert_eq!(choose(&[server("/b", 13)], None, true), None);
     }
 
     #[test]
     fn existing_cluster_requires_a_server_of_the_same_major_version() {
         let found = [server("/a", 15), server("/b", 17)];
-        assert_eq!(choose(&found, Some(15)), Some(server("/a", 15)));
-        assert_eq!(choose(&found, Some(16)), None);
+        assert_eq!(choose(&found, Some(15), false), Some(server("/a", 15)));
+        assert_eq!(choose(&found, Some(16), false), None);
     }
 
     #[test]

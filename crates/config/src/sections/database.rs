@@ -23,7 +23,7 @@ options! {
     /// one more.
     #[derive(Debug, Clone, Serialize)]
     pub struct DatabaseSettings {
-        /// The connection string for Postgres 14 to 18. If it is not set, hookgate starts its own Postgres in `data`.
+        /// The connection string for Postgres 14 to 19. If it is not set, hookgate starts its own Postgres in `data`.
         /// It can be a secret or a plain `"postgres://…"` string, whose password is masked wherever the configuration
         /// is shown. In a user name or password, write @ as %40, : as %3A, / as %2F, ? as %3F, # as %23 and % as %25.
         /// As with `psql`, you can use multiple hosts, the `host=… dbname=…` format and the `PG*` variables.
