@@ -29,8 +29,12 @@ x-hookgate: &hookgate
 
 services:
   postgres:
-    image: postgres:17
+    # A volume opens only with the major version that created it. For an older one, set POSTGRES_VERSION in .env.
+    image: postgres:${POSTGRES_VERSION:-19}
     environment:
+      # The image's default moved in 18. This keeps one path for all versions:
+      # https://github.com/docker-library/postgres/blob/master/19/trixie/Dockerfile
+      PGDATA: /var/lib/postgresql/data
       POSTGRES_USER: hookgate
       POSTGRES_DB: hookgate
       POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?set POSTGRES_PASSWORD in .env}
