@@ -398,7 +398,7 @@ async fn a_body_larger_than_a_batch_comes_out_as_it_went_in(log: Log) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "without optimisation, sealing takes a minute: run by `.ci/long largest`"]
+#[ignore = "long largest: without optimisation, sealing takes a minute"]
 async fn the_largest_body_comes_out_as_it_went_in() {
     for log in [Log::Local, Log::Bucket] {
         comes_out_whole(log, 25_000_000).await;

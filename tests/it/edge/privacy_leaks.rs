@@ -181,7 +181,7 @@ fn handlers() -> Vec<Handler> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "the process that the next test starts and listens to"]
+#[ignore = "helper: the process that the next test starts and listens to"]
 async fn a_gateway_that_logs_all_it_can() {
     let Some(file) = std::env::var_os("H01_CONFIGURATION") else {
         return;

@@ -72,7 +72,7 @@ fn spawn_gateway(place: &Place) -> Child {
 }
 
 #[tokio::test]
-#[ignore = "is the other process of a_server_outlives_its_killed_gateway"]
+#[ignore = "helper: the other process of a_server_outlives_its_killed_gateway"]
 async fn a_gateway_that_stays() {
     let Some(folder) = std::env::var_os(GATEWAY_FOLDER) else {
         return;

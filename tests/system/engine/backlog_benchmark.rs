@@ -245,7 +245,7 @@ async fn stage(pool: &PgPool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "figures, for a release build on a quiet machine"]
+#[ignore = "long backlog: needs a release build and a quiet machine"]
 async fn claims_stay_fast_with_a_hundred_thousand_blocked_jobs_or_keys() {
     let (server, _watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;
@@ -280,7 +280,7 @@ async fn claims_stay_fast_with_a_hundred_thousand_blocked_jobs_or_keys() {
 /// Compares two Postgres servers with equal backlogs. On one of them, an open snapshot keeps vacuum from removing old
 /// row versions. The test alternates between the servers, so that other load on the machine affects both equally.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "figures, for a release build on a quiet machine"]
+#[ignore = "long backlog: needs a release build and a quiet machine"]
 async fn a_held_snapshot_slows_a_hundred_thousand_jobs_by_at_most_a_tenth() {
     const TURN: u64 = 1_000;
     const TURNS: u64 = CROWD / TURN;
@@ -378,7 +378,7 @@ async fn one_after_another(pool: &PgPool, jobs: u64, takes: Duration) -> f64 {
 /// The plain loop commits one small row. A lane's commit also ends a job, stores its attempt and starts the next job,
 /// which takes about 1 ms more. A wait for a poll between jobs or claims would exceed the limit.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "figures, for a release build on a quiet machine"]
+#[ignore = "long backlog: needs a release build and a quiet machine"]
 async fn a_thousand_jobs_of_one_key_run_without_waiting_for_polls() {
     const JOBS: u64 = 1_000;
     const TAKES: Duration = Duration::from_millis(5);

@@ -156,7 +156,7 @@ async fn a_few_jobs_of_one_source_do_not_wait_for_the_backlog_of_another() {
 
 /// Tests fairness between sources with a very large backlog. Run it with `cargo test … -- --ignored`.
 #[tokio::test]
-#[ignore = "makes 200,000 rows"]
+#[ignore = "slow: makes 200,000 rows"]
 async fn a_few_jobs_of_one_source_do_not_wait_for_200_000_of_another() {
     ten_beside(200_000).await;
 }

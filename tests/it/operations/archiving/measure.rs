@@ -85,7 +85,7 @@ async fn disk_per_event(settings: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a package from npm"]
+#[ignore = "long archive: needs a package from npm"]
 async fn an_encrypted_event_takes_no_more_disk_than_an_unencrypted_one() {
     let unencrypted = disk_per_event("").await;
     let encrypted = disk_per_event(&sealing(&[KEY])).await;
@@ -119,7 +119,7 @@ async fn archive(database: &TestDatabase, pool: &PgPool, file: &str, of_month: u
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes, and needs a package from npm"]
+#[ignore = "long archive: takes minutes, and needs a package from npm"]
 async fn the_archive_takes_half_the_bytes_at_most_in_memory_that_does_not_grow() {
     let (database, seaweed, payloads) = (
         database().await,

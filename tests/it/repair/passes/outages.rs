@@ -40,7 +40,7 @@ async fn a_start_recovers_the_events_missed_while_the_gateway_was_stopped() {
 }
 
 #[tokio::test]
-#[ignore = "GitHub's rate makes this take more than a minute"]
+#[ignore = "long repair: GitHub's rate makes this take more than a minute"]
 async fn long_a_start_recovers_a_thousand_missed_events() {
     stopped_while::<Stripe>(1000).await;
     let fixture = RepairFixture::<GitHub>::new().await;
@@ -88,7 +88,7 @@ async fn missed_events_among_many_pages_are_resent_by_their_long_ids() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes"]
+#[ignore = "long repair: takes minutes"]
 async fn long_seven_thousand_missed_events_are_found_among_fifty_thousand() {
     missed_among::<GitHub>(50_000, 100).await;
     missed_among::<Stripe>(50_000, 100).await;

@@ -382,7 +382,7 @@ async fn a_reconnect_gets_a_new_producer_id_and_waits_for_a_slow_broker() {
 }
 
 #[tokio::test]
-#[ignore = "needs three brokers: .ci/long kafka"]
+#[ignore = "long kafka: needs three brokers"]
 async fn killing_leaders_loses_and_duplicates_no_records_and_keeps_key_order() {
     let topic = Topic::with(Fault::None).await.unwrap();
     let (to, login) = (topic.direct(&topic.name), login("scram-sha-512", SECRET));
