@@ -15,7 +15,7 @@ x-hookgate: &hookgate
   environment:
     # Read through hookgate.toml's `database.url`, or set as here over whatever the file says.
     HOOKGATE__DATABASE__URL: postgres://hookgate:${POSTGRES_PASSWORD:?set POSTGRES_PASSWORD in .env}@postgres:5432/hookgate
-    # Used once hookgate.toml turns the intake log on. Its entries were acknowledged, so they must outlive the container.
+    # The intake log buffers webhooks here during a database outage. They were acknowledged, so they must outlive the container.
     HOOKGATE__INTAKE__FOLDER: /var/lib/hookgate-intake
   volumes:
     - type: bind
