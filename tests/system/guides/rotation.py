@@ -1,4 +1,4 @@
-"""Follows the steps that rotate a forward's secret, with each handler package. No attempt may fail."""
+"""Follows the steps that rotate a forward's secret, with each kind of receiver. No attempt may fail."""
 
 import contextlib
 import secrets
@@ -26,6 +26,30 @@ import {{ receiver }} from '@hookgate/handler';
 {STEPS["js"]}
 hooks.on('invoice.paid', (event) => console.log('handled', event.id));
 createServer(hooks.express).listen(process.env.PORT, '127.0.0.1');
+"""
+
+LIBRARY_APPLICATION = """
+import { createServer } from 'node:http';
+import { text } from 'node:stream/consumers';
+import { Webhook } from 'standardwebhooks';
+
+const secrets = [process.env.APP_SECRET, process.env.OLD_APP_SECRET].filter(Boolean);
+
+function verifies(secret, body, headers) {
+  try {
+    new Webhook(secret).verify(body, headers);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+createServer(async (request, response) => {
+  const body = await text(request);
+  if (!secrets.some((secret) => verifies(secret, body, request.headers))) return response.writeHead(401).end();
+  console.log('handled', JSON.parse(body).id);
+  response.end();
+}).listen(process.env.PORT, '127.0.0.1');
 """
 
 PYTHON_APPLICATION = f"""
@@ -62,12 +86,12 @@ class Deployment:
         (folder / "hookgate.toml").write_text(FORWARD.replace("127.0.0.1:3000", self.application_address) + SOURCE)
 
     def write_forward_secret(self, secret: str) -> None:
-        (self.folder / "secrets.env").write_text(f"APP_SECRET={secret}\n")
+        (self.folder / ".env").write_text(f"APP_SECRET={secret}\n")
 
     @contextlib.contextmanager
     def gateway(self) -> Iterator[None]:
         # `hookgate dev` would reload by itself when the file changes.
-        command = [self.hookgate, "serve", "--env-file", "secrets.env"]
+        command = [self.hookgate, "serve", "--env-file", ".env"]
         log = self.folder / "gateway.log"
         with running(command, self.folder, self.env, log) as process:
             wait_until_listening(self.operator, process, log)
@@ -127,3 +151,9 @@ def with_node(hookgate: Path, folder: Path) -> int:
 def with_python(hookgate: Path, folder: Path) -> int:
     (folder / "app.py").write_text(PYTHON_APPLICATION)
     return rotate(Deployment(hookgate, folder, [sys.executable, "app.py"]))
+
+
+def with_another_library(hookgate: Path, folder: Path) -> int:
+    (folder / "node_modules").symlink_to(installed_packages())
+    (folder / "app.mjs").write_text(LIBRARY_APPLICATION)
+    return rotate(Deployment(hookgate, folder, ["node", "app.mjs"]))
