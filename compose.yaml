@@ -1,7 +1,8 @@
 # A gateway with a Postgres of its own, on one machine: `docker compose up`. See docs/deploy/platforms.md#docker.
 #
-# Secrets come from the file `.env` beside this one, never from this file. It needs at least
+# Secrets come from the file `.env` beside this one, never from this file. It has
 #   POSTGRES_PASSWORD=...            letters and digits: it becomes part of a URL
+#   POSTGRES_VERSION=19              for a new installation; keep it for as long as you keep the volume
 # and whatever variables hookgate.toml names for its sources and forwards.
 
 x-hookgate: &hookgate
@@ -29,8 +30,8 @@ x-hookgate: &hookgate
 
 services:
   postgres:
-    # A volume opens only with the major version that created it. For an older one, set POSTGRES_VERSION in .env.
-    image: postgres:${POSTGRES_VERSION:-19}
+    # A volume opens only with the major version that created it. So the default must not change.
+    image: postgres:${POSTGRES_VERSION:-17}
     environment:
       # The image's default moved in 18. This keeps one path for all versions:
       # https://github.com/docker-library/postgres/blob/master/19/trixie/Dockerfile

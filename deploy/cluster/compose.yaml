@@ -14,7 +14,7 @@ x-postgres: &postgres
 # These replace the placeholders of patroni.yml: https://patroni.readthedocs.io/en/latest/ENVIRONMENT.html
 x-patroni: &patroni
   PATRONI_ETCD3_HOSTS: etcd:2379
-  PATRONI_POSTGRESQL_BIN_DIR: /usr/lib/postgresql/${POSTGRES_VERSION:-19}/bin
+  PATRONI_POSTGRESQL_BIN_DIR: /usr/lib/postgresql/${POSTGRES_VERSION:-17}/bin
   PATRONI_POSTGRESQL_DATA_DIR: /var/lib/postgresql/data/node
   PATRONI_RESTAPI_USERNAME: patroni
   PATRONI_RESTAPI_PASSWORD: &admin-password ${ADMIN_PASSWORD:?set ADMIN_PASSWORD in .env}
@@ -65,8 +65,8 @@ services:
       context: compose
       dockerfile: patroni.Dockerfile
       args:
-        # Volumes open only with the major version that created them. For an older one, set this in .env.
-        POSTGRES_VERSION: ${POSTGRES_VERSION:-19}
+        # Volumes open only with the major version that created them. So the default must not change.
+        POSTGRES_VERSION: ${POSTGRES_VERSION:-17}
     environment:
       <<: *patroni
       PATRONI_NAME: postgres-1

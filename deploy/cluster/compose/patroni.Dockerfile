@@ -1,4 +1,4 @@
-ARG POSTGRES_VERSION=19
+ARG POSTGRES_VERSION=17
 FROM postgres:${POSTGRES_VERSION}
 RUN apt-get update && apt-get install -y --no-install-recommends python3-venv && rm -r /var/lib/apt/lists/* \
  && python3 -m venv /opt/patroni && /opt/patroni/bin/pip install --no-cache-dir 'patroni[etcd3,psycopg3]==4.1.6'
