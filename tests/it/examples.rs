@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::support::built::{cargo, example};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, toml};
-use crate::support::postgres::{database, fresh_folder};
+use crate::support::postgres::{database, fresh_folder, use_fresh_databases};
 use crate::support::work::{execute, number};
 
 #[test]
@@ -162,6 +162,7 @@ async fn the_quickstart_credits_an_invoice_once_despite_a_duplicate_webhook() {
 #[tokio::test]
 #[ignore = "system: builds and runs an example"]
 async fn the_unit_tests_in_the_rust_guide_pass_on_its_handler() {
+    use_fresh_databases();
     let database = database().await;
     let pool = database.pool().await;
     execute(&pool, "create table credit (customer text, amount bigint)").await;

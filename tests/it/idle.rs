@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, config, start_with};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::gateway::{Signed, config, enable_housekeeping, start_with};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::work::execute;
 
@@ -172,6 +172,8 @@ async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
 #[tokio::test]
 #[ignore = "system: measures an idle process"]
 async fn an_idle_gateway_makes_one_transaction_a_second_and_finds_work_by_polling() {
+    use_fresh_databases();
+    enable_housekeeping();
     tokio::join!(
         rests_and_finds_work_that_nobody_announces(false),
         rests_and_finds_work_that_nobody_announces(true)
@@ -181,6 +183,7 @@ async fn an_idle_gateway_makes_one_transaction_a_second_and_finds_work_by_pollin
 #[tokio::test]
 #[ignore = "system: measures an idle process"]
 async fn a_poller_that_keeps_failing_logs_the_cause() {
+    use_fresh_databases();
     let (database, pool) = database_with_ledger().await;
     let gateway = Ledger::start(&database);
     // Without an archive, no background task of its own reads this table each second.

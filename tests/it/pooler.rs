@@ -14,9 +14,9 @@ use sqlx::PgPool;
 
 use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, config, pooled, start_with};
+use crate::support::gateway::{Signed, client, config, enable_housekeeping, pooled, start_with};
 use crate::support::pgbouncer::{PgBouncer, before};
-use crate::support::postgres::TestDatabase;
+use crate::support::postgres::{TestDatabase, use_fresh_databases};
 use crate::support::work::{
     attempts, database_with_effects, dead_reasons, effects, execute, lanes, number,
     numbered_attempts, unfinished,
@@ -24,6 +24,7 @@ use crate::support::work::{
 
 /// A gateway behind the pooler, and a direct connection to the database.
 async fn start_fixture(handler: Named) -> Option<(Running, Calls, TestDatabase, PgPool)> {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let through = before(&database)?;
     let (handler, calls) = controlled_handler(handler);
@@ -51,6 +52,7 @@ async fn get(gateway: &Running, path: &str) -> (u16, Value) {
 #[tokio::test]
 #[ignore = "system: needs PgBouncer"]
 async fn an_undeclared_pooler_gets_an_error_that_names_database_pooler() {
+    use_fresh_databases();
     let (database, _) = database_with_effects().await;
     let Some(through) = before(&database) else {
         return;
@@ -76,6 +78,7 @@ async fn an_undeclared_pooler_gets_an_error_that_names_database_pooler() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
 async fn a_pooler_that_drops_session_timeouts_must_be_declared_and_then_they_apply() {
+    use_fresh_databases();
     let (database, _) = database_with_effects().await;
     for mode in ["session", "transaction"] {
         let more = format!(
@@ -322,6 +325,8 @@ async fn a_vanished_workers_job_is_rescued_and_its_late_result_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
 async fn the_admin_api_and_partition_maintenance_work_behind_a_pooler() {
+    use_fresh_databases();
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let Some(through) = before(&database) else {
         return;
@@ -387,6 +392,7 @@ async fn the_admin_api_and_partition_maintenance_work_behind_a_pooler() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
 async fn a_burst_through_two_pooled_gateways_handles_each_event_once_without_errors() {
+    enable_housekeeping();
     let Some((first, mut calls, through, pool)) =
         start_fixture(on("stripe", &["*"]).name("book").concurrency(8)).await
     else {

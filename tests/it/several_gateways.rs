@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, start_with};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::process::{Ledger, booked, database_with_ledger};
 use crate::support::work::{execute, number, unfinished};
 
@@ -25,6 +26,7 @@ const NOBODY_IS_TAKEN_FOR_DEAD: (&str, &str) = ("HOOKGATE__WORKER__LEASE", "60s"
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn ingest_worker_and_operator_roles_work_in_separate_processes() {
+    use_fresh_databases();
     // With LISTEN, the poll interval is so long that only a notification can wake the workers in time. Without LISTEN,
     // they find new jobs by polling.
     for (listen, poll) in [("true", "60s"), ("false", "200ms")] {
@@ -146,6 +148,7 @@ async fn send_steadily(name: usize, addresses: Addresses, stop: CancellationToke
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn a_rolling_restart_under_load_loses_and_doubles_nothing() {
+    use_fresh_databases();
     let (database, pool) = database_with_ledger().await;
     let start = || {
         Ledger::start_with(

@@ -10,13 +10,14 @@ use tokio::sync::watch;
 
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, config, start_with};
+use crate::support::gateway::{Signed, config, enable_housekeeping, start_with};
 use crate::support::postgres::database;
 use crate::support::postgres_clusters::PostgresClusters;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn every_pool_and_the_listener_follow_the_primary_past_a_silent_host_and_a_standby() {
+    enable_housekeeping();
     let site = PostgresClusters::new().await;
     site.create("first");
     let first = site.start("first", "");
@@ -72,12 +73,14 @@ async fn every_pool_and_the_listener_follow_the_primary_past_a_silent_host_and_a
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn several_hosts_lead_past_a_frozen_and_a_killed_primary() {
+    enable_housekeeping();
     follows_a_freeze_and_a_kill(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn one_address_leads_past_a_frozen_and_a_killed_primary() {
+    enable_housekeeping();
     follows_a_freeze_and_a_kill(true).await;
 }
 

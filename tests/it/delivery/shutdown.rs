@@ -9,8 +9,10 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, config, gateway_builder, start, start_with};
-use crate::support::postgres::database;
+use crate::support::gateway::{
+    Signed, client, config, enable_housekeeping, gateway_builder, start, start_with,
+};
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::proxy::Proxy;
 
 /// Returns a handler that sends its attempt number to `told`. It then succeeds if `ends` is true, and otherwise hangs
@@ -73,6 +75,8 @@ async fn a_gateway_that_is_dropped_takes_no_more_requests() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn a_shutdown_does_not_wait_for_an_unavailable_database() {
+    use_fresh_databases();
+    enable_housekeeping();
     let database = database().await;
     let (proxy, through) = Proxy::before(&database).await;
     let mut patient = config(&through, "");

@@ -15,8 +15,10 @@ use tokio::task::JoinSet;
 use super::pass_through::PassThroughFixture;
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{STRIPE_SECRET, Signed, config, start, start_receiving, start_with};
-use crate::support::postgres::database;
+use crate::support::gateway::{
+    STRIPE_SECRET, Signed, config, enable_housekeeping, start, start_receiving, start_with,
+};
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::raw_http::exchange;
 use crate::support::rows::{count, every_count};
 
@@ -226,6 +228,8 @@ async fn with_signed_decoded_only_a_signature_of_the_decompressed_body_is_accept
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "system: puts the gateway under load"]
 async fn decompression_bombs_do_not_delay_other_senders() {
+    use_fresh_databases();
+    enable_housekeeping();
     let database = database().await;
     let source = format!(
         "[source.before]\nprovider = \"stripe\"\nsigned = \"decoded\"\nsecrets = [{{ literal = {STRIPE_SECRET:?} }}]\n"
@@ -339,6 +343,8 @@ fn padded(id: &str, megabytes: usize) -> Signed {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "system: puts the gateway under load"]
 async fn memory_limits_count_the_decompressed_size_of_a_body() {
+    use_fresh_databases();
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let mut config = config(&database, "");

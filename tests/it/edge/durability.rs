@@ -16,8 +16,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{GatewayResponse, Signed, client, config, start, start_with};
-use crate::support::postgres::database;
+use crate::support::gateway::{
+    GatewayResponse, Signed, client, config, enable_housekeeping, start, start_with,
+};
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::raw_http::Connection;
 use crate::support::rows::count;
 use crate::support::work::{execute, number, open_transactions, unfinished};
@@ -78,6 +80,8 @@ fn p99_and_longest(mut times: Vec<Duration>) -> (Duration, Duration) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn an_acknowledgement_waits_neither_for_handlers_nor_for_destinations() {
+    use_fresh_databases();
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let (url, got) = flaky_destination().await;
@@ -152,6 +156,8 @@ async fn at_once(to: SocketAddr, events: Range<usize>) -> Vec<(GatewayResponse, 
 async fn each_request_of_a_burst_is_stored_or_rejected_under_worker_and_dashboard_load() {
     const BURST: usize = 2_000;
     const FEWER: usize = 200;
+    use_fresh_databases();
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     // This handler never returns, so each of its jobs holds a database connection until the gateway stops.
@@ -236,6 +242,8 @@ async fn each_request_of_a_burst_is_stored_or_rejected_under_worker_and_dashboar
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn a_shutdown_under_load_loses_no_event_and_resends_only_interrupted_forwards() {
+    use_fresh_databases();
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let (url, got) = flaky_destination().await;

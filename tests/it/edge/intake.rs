@@ -12,10 +12,11 @@ use uuid::Uuid;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{
-    GatewayResponse, Signed, config, gateway_builder, start, start_receiving, toml,
+    GatewayResponse, Signed, config, enable_housekeeping, gateway_builder, start, start_receiving,
+    toml,
 };
 use crate::support::operator::get;
-use crate::support::postgres::{TestDatabase, database, fresh_folder};
+use crate::support::postgres::{TestDatabase, database, fresh_folder, use_fresh_databases};
 use crate::support::proxy::Proxy;
 use crate::support::recording_handler::{Runs, recording_handler};
 use crate::support::rows::{count, recorded};
@@ -221,6 +222,8 @@ pub(crate) fn ran_as_sent(runs: &mut Runs, sent: &[Vec<(String, bool)>]) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn after_an_outage_is_detected_requests_are_spooled_without_waiting() {
+    use_fresh_databases();
+    enable_housekeeping();
     let site = Site::new().await;
     let gateway = site.start("", Vec::new()).await;
     let to = gateway.ingest_addr().expect("an address");

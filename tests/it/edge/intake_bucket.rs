@@ -13,6 +13,7 @@ use crate::support::gateway::{GatewayResponse, gateway_builder};
 use crate::support::metric::{counter, counting};
 use crate::support::operator::get;
 use crate::support::pgbouncer;
+use crate::support::postgres::use_fresh_databases;
 use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault, Quirk};
@@ -270,6 +271,7 @@ async fn an_object_that_cannot_be_deleted_does_not_block_the_drain_and_is_delete
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
 async fn a_gateway_behind_a_pooler_empties_the_bucket_and_keeps_no_lock() {
+    use_fresh_databases();
     let site = Site::with(Log::Bucket).await;
     let Some(pooler) = pgbouncer::before(&site.database) else {
         return;

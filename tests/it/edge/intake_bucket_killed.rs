@@ -10,6 +10,7 @@ use super::intake::{Log, SEALING_KEY, Site, assert_spooled, event};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, client, start};
 use crate::support::ports::free_address;
+use crate::support::postgres::use_fresh_databases;
 use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault, Request};
@@ -133,17 +134,20 @@ async fn another_gateway_runs_each_event_once(end: End) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn another_gateway_runs_the_events_that_a_killed_gateway_spooled() {
+    use_fresh_databases();
     another_gateway_runs_each_event_once(End::KilledBeforeTheDatabaseIsBack).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn a_drain_killed_between_commit_and_delete_causes_no_duplicates() {
+    use_fresh_databases();
     another_gateway_runs_each_event_once(End::KilledBetweenCommitAndDelete).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn a_frozen_drain_does_not_block_the_others() {
+    use_fresh_databases();
     another_gateway_runs_each_event_once(End::FrozenDuringItsTurn).await;
 }

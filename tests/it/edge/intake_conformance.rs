@@ -12,6 +12,7 @@ use super::intake::{Log, Site, assert_spooled, event, ran_as_sent};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, client};
 use crate::support::operator::get;
+use crate::support::postgres::use_fresh_databases;
 use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, deliveries, duplicate_actions};
 use crate::support::work::execute;
@@ -400,6 +401,7 @@ async fn a_body_larger_than_a_batch_comes_out_as_it_went_in(log: Log) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long largest: without optimisation, sealing takes a minute"]
 async fn the_largest_body_comes_out_as_it_went_in() {
+    use_fresh_databases();
     for log in [Log::Local, Log::Bucket] {
         comes_out_whole(log, 25_000_000).await;
     }

@@ -9,7 +9,7 @@ use sqlx::PgPool;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
-use crate::support::postgres::{TestDatabase, fresh_folder};
+use crate::support::postgres::{TestDatabase, fresh_folder, use_fresh_databases};
 use crate::support::process::{Ledger, booked, database_with_ledger};
 use crate::support::proxy::Proxy;
 use crate::support::work::{execute, number, unfinished};
@@ -105,6 +105,7 @@ async fn spool(to: &Ledger, ids: impl Iterator<Item = String>) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn a_kill_between_commit_and_removal_from_the_intake_log_runs_each_event_once() {
+    use_fresh_databases();
     let site = Site::new().await;
     let mut gateway = site.start();
     site.proxy.cut();
@@ -144,6 +145,7 @@ async fn a_kill_between_commit_and_removal_from_the_intake_log_runs_each_event_o
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn kills_while_appending_to_or_draining_the_intake_log_lose_and_duplicate_nothing() {
+    use_fresh_databases();
     let site = Site::new().await;
     let mut acknowledged = Vec::new();
     let mut gateway = site.start();

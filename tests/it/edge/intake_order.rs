@@ -7,8 +7,9 @@ use uuid::Uuid;
 use super::intake::{Site, assert_spooled, replace_in_log};
 use crate::events::missed::{miss, repaired_since};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start, start_receiving};
+use crate::support::gateway::{Signed, enable_housekeeping, start, start_receiving};
 use crate::support::operator::get;
+use crate::support::postgres::use_fresh_databases;
 use crate::support::recording_handler::{Runs, recording_handler};
 use crate::support::rows::count;
 
@@ -88,6 +89,8 @@ async fn queued_events_from_two_intake_logs_run_in_arrival_order() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn an_overtaken_spooled_event_is_marked_out_of_order_or_stale() {
+    use_fresh_databases();
+    enable_housekeeping();
     for is_silent in [false, true] {
         let site = Site::new().await;
         let ((all, mut runs), (newest, mut newest_runs)) = (

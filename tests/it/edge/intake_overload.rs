@@ -7,7 +7,8 @@ use futures_util::future::join_all;
 use hookgate::{Order, on};
 
 use super::intake::{Site, event, ran_as_sent};
-use crate::support::gateway::{Signed, client, config, start_with};
+use crate::support::gateway::{Signed, client, config, enable_housekeeping, start_with};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::recording_handler::recording_handler;
 use crate::support::work::execute;
 
@@ -17,6 +18,8 @@ const EVENTS: i64 = 10;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn with_intake_overload_a_full_recorder_spools_requests_and_keeps_their_order() {
+    use_fresh_databases();
+    enable_housekeeping();
     for overload in [false, true] {
         let site = Site::new().await;
         // Slow down inserts, but not enough to cause timeouts. Eight concurrent senders then overload the recorder,
@@ -74,6 +77,8 @@ async fn with_intake_overload_a_full_recorder_spools_requests_and_keeps_their_or
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn large_events_that_time_out_do_not_block_small_ones() {
+    use_fresh_databases();
+    enable_housekeeping();
     for log in [false, true] {
         let site = Site::new().await;
         execute(

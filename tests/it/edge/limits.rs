@@ -6,7 +6,7 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, config, start_with};
 use crate::support::metric;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::raw_http::{Connection, exchange};
 use crate::support::rows::deliveries;
 
@@ -96,6 +96,7 @@ async fn a_body_that_exceeds_bytes_in_flight_gets_503_until_memory_is_free() {
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn the_largest_body_reaches_its_destination_intact() {
+    use_fresh_databases();
     let database = database().await;
     let mut destination = Destination::answering(&[]).await;
     let forward = format!(

@@ -14,8 +14,10 @@ use hookgate_config::ProcessRole;
 use sqlx::PgPool;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, config, start, start_with};
-use crate::support::postgres::{TestDatabase, Watchdog, database, fresh_folder};
+use crate::support::gateway::{Signed, client, config, enable_housekeeping, start, start_with};
+use crate::support::postgres::{
+    TestDatabase, Watchdog, database, fresh_folder, use_fresh_databases,
+};
 use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::proxy::Proxy;
 use crate::support::recording_handler::recording_handler;
@@ -164,6 +166,7 @@ impl OutageFixture {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_postgres_restart_crash_freeze_or_full_disk_causes_only_timely_503s() {
+    enable_housekeeping();
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);
     let server = Arc::new(Database::start(&folder).await);
@@ -234,6 +237,7 @@ async fn a_postgres_restart_crash_freeze_or_full_disk_causes_only_timely_503s() 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn a_short_outage_leaves_a_notice_only_if_a_webhook_was_rejected() {
+    enable_housekeeping();
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);
     let server = Arc::new(Database::start(&folder).await);
@@ -298,6 +302,8 @@ impl Drop for SmallDisk {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_locked_table_slow_disk_or_write_error_causes_only_timely_503s() {
+    use_fresh_databases();
+    enable_housekeeping();
     let database = database().await;
     let mut fixture = OutageFixture::over(&database).await;
     let pool = fixture.pool.clone();
@@ -351,6 +357,8 @@ async fn a_locked_table_slow_disk_or_write_error_causes_only_timely_503s() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn connections_to_a_read_only_standby_are_replaced_to_reach_the_new_primary() {
+    use_fresh_databases();
+    enable_housekeeping();
     for order in [Order::None, Order::Lane] {
         let database = database().await;
         let pool = database.pool().await;
@@ -402,6 +410,7 @@ async fn connections_to_a_read_only_standby_are_replaced_to_reach_the_new_primar
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_database_outage_is_logged_at_its_start_and_end_and_not_for_every_failure() {
+    use_fresh_databases();
     let (database, _) = database_with_ledger().await;
     let (proxy, through) = Proxy::before(&database).await;
     let gateway = Ledger::start(&through);

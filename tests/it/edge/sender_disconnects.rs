@@ -13,8 +13,10 @@ use tokio::net::TcpStream;
 
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, config, start, start_receiving, start_with};
-use crate::support::postgres::database;
+use crate::support::gateway::{
+    Signed, client, config, enable_housekeeping, start, start_receiving, start_with,
+};
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::recording_handler::recording_handler;
 use crate::support::rows::recorded;
 use crate::support::work::{database_with_effects, number, open_transactions, unfinished};
@@ -102,6 +104,8 @@ async fn all_balances(gateway: &Running, pool: &PgPool, sent: u32) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn a_sender_that_disconnects_leaves_a_complete_delivery_or_none() {
+    use_fresh_databases();
+    enable_housekeeping();
     for order in [Order::None, Order::Lane] {
         let database = database().await;
         let pool = database.pool().await;

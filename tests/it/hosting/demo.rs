@@ -49,6 +49,7 @@ async fn the_demo_runs_at_the_configured_ports_in_the_given_database_and_again_o
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn the_demo_leaves_the_database_of_a_gateway_alone() {
+    use_fresh_databases();
     let database = database().await;
     start(&database, "", Vec::new()).await.shutdown().await;
     let (url, any) = (database.url(), "127.0.0.1:0");

@@ -8,7 +8,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{
     Signed, client, config, gateway_builder, start, start_receiving, start_with, toml,
 };
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::proxy::Proxy;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -64,6 +64,7 @@ async fn the_public_port_reports_readiness_without_the_reason() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn a_gateway_that_buffers_stays_ready_in_an_outage() {
+    use_fresh_databases();
     let database = database().await;
     let (proxy, through) = Proxy::before(&database).await;
     let folder = tempfile::tempdir().unwrap();

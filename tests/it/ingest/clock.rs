@@ -7,7 +7,7 @@ use sqlx::PgPool;
 
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, start, start_receiving};
+use crate::support::gateway::{Signed, client, enable_housekeeping, start, start_receiving};
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::work::execute;
 
@@ -75,6 +75,8 @@ async fn fresh_signatures_are_accepted_after_the_machine_wakes_from_sleep() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits for real timeouts"]
 async fn jobs_and_readiness_recover_after_the_database_clock_is_corrected() {
+    use_fresh_databases();
+    enable_housekeeping();
     for ahead in ["10 days", "-10 days"] {
         let (database, pool) = shadowed().await;
         execute(&pool, &format!("update shadow.clock set ahead = '{ahead}'")).await;

@@ -9,8 +9,11 @@ use tokio::task::JoinSet;
 
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, config, start, start_receiving, start_with};
+use crate::support::gateway::{
+    Signed, client, config, enable_housekeeping, start, start_receiving, start_with,
+};
 use crate::support::metric::{counter, counting};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::process::{Ledger, booked, database_with_ledger};
 use crate::support::skipped::skipped;
 use crate::support::work::{attempts, database_with_effects, effects, execute, number, unfinished};
@@ -29,6 +32,8 @@ async fn nothing_is_recorded(pool: &sqlx::PgPool) -> sqlx::Transaction<'static, 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() {
+    use_fresh_databases();
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let (handler, _calls) =
         controlled_handler(on("stripe", &["*"]).name("book").order(Order::Lane));
@@ -91,6 +96,8 @@ async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn a_read_only_database_causes_503_and_processing_resumes_once_it_is_writable() {
+    use_fresh_databases();
+    enable_housekeeping();
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =

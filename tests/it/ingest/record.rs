@@ -5,7 +5,7 @@ use hookgate::{Order, on};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start, start_receiving};
+use crate::support::gateway::{Signed, enable_housekeeping, start, start_receiving};
 use crate::support::postgres::{database, server_of_its_own};
 use crate::support::recording_handler::recording_handler;
 
@@ -194,6 +194,7 @@ async fn cost(order: Order, known: bool) -> (Written, i64) {
 #[tokio::test]
 #[ignore = "slow: .ci/long slow"]
 async fn one_delivery_for_one_handler_costs_at_most_four_tuples_and_seven_index_entries() {
+    enable_housekeeping();
     let cases = [
         (
             "unordered",

@@ -64,6 +64,7 @@ async fn slow_down(pool: &PgPool, table: &str, seconds: u32) {
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
 async fn several_concurrent_migrations_succeed_despite_timeouts_and_a_pooler() {
+    use_fresh_databases();
     for is_pooled in [false, true] {
         let database = database().await;
         let pool = database.pool().await;
@@ -113,6 +114,7 @@ async fn migrate_waits_for_an_older_release_that_holds_the_sqlx_lock_and_says_so
 #[tokio::test]
 #[ignore = "system: kills processes"]
 async fn migrate_continues_when_another_migrating_process_is_killed_mid_statement() {
+    use_fresh_databases();
     let database = database().await;
     let pool = database.pool().await;
     execute(&pool, UNDO).await;

@@ -24,7 +24,7 @@ use crate::support::days::{day, id, old_day, tables};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, toml};
 use crate::support::operator::{erase, get, post};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault, S3};
 use crate::support::work::{execute, unfinished};
@@ -388,6 +388,7 @@ async fn an_archived_line_matches_the_api_and_contains_the_whole_request() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn two_gateways_cut_a_large_day_into_bounded_objects_and_copy_the_keys_of_sealed_payloads() {
+    use_fresh_databases();
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
     gateway(&database, &s3, "", Vec::new())

@@ -5,8 +5,8 @@ use hookgate::{Order, on};
 
 use crate::support::days::{day, id, maintained};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start, start_receiving};
-use crate::support::postgres::{database, server_of_its_own};
+use crate::support::gateway::{Signed, enable_housekeeping, start, start_receiving};
+use crate::support::postgres::{database, server_of_its_own, use_fresh_databases};
 use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::work::{execute, number};
@@ -14,6 +14,7 @@ use crate::support::work::{execute, number};
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn gateways_record_and_run_events_without_multixacts_of_shared_locks() {
+    enable_housekeeping();
     let (server, _watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;
     let mut gateways = Vec::new();
@@ -112,6 +113,7 @@ async fn recording_locks_the_registry_and_sees_a_change_that_it_waited_for() {
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn one_round_deletes_more_lanes_than_fit_in_a_few_steps_and_keeps_the_rest() {
+    use_fresh_databases();
     let database = database().await;
     let pool = database.pool().await;
     let rows = format!(

@@ -20,7 +20,7 @@ use crate::support::gateway::{
     STRIPE_SECRET, Signed, config, enable_housekeeping, start, start_with,
 };
 use crate::support::operator::{call, erase, get, post};
-use crate::support::postgres::each_case;
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{database_with_effects, dead_reasons, execute, number, unfinished};
@@ -558,6 +558,7 @@ async fn many(pool: &sqlx::PgPool, deliveries: i64) {
 #[ignore = "system: kills processes"]
 async fn another_gateway_finishes_an_erasure_after_a_crash() {
     const DELIVERIES: i64 = 4_000;
+    use_fresh_databases();
     let (database, pool) = database_with_ledger().await;
     let mut killed = Ledger::start(&database);
     many(&pool, DELIVERIES).await;

@@ -15,7 +15,7 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, Signed, client, pooled, start_with};
 use crate::support::pgbouncer::before;
-use crate::support::postgres::fresh_folder;
+use crate::support::postgres::{fresh_folder, use_fresh_databases};
 use crate::support::proxy::Proxy;
 use crate::support::recording_handler::recording_handler;
 use crate::support::work::{database_with_effects, execute, make_jobs_due, number};
@@ -58,6 +58,7 @@ async fn opens_and_closes(pool: &PgPool, name: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
 async fn breakers_rates_ordering_responses_and_pauses_work_behind_a_pooler() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let Some(through) = before(&database) else {
         return;
@@ -172,6 +173,7 @@ async fn breakers_rates_ordering_responses_and_pauses_work_behind_a_pooler() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
 async fn events_spooled_during_a_pooler_outage_are_recorded_in_order() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let Some(pooler) = before(&database) else {
         return;

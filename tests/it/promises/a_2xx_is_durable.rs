@@ -11,7 +11,9 @@ use hookgate_config::ProcessRole;
 use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{GatewayResponse, Signed, config, start, start_with};
+use crate::support::gateway::{
+    GatewayResponse, Signed, config, enable_housekeeping, start, start_with,
+};
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::proxy::Proxy;
 use crate::support::recording_handler::recording_handler;
@@ -232,6 +234,8 @@ async fn requests_get_a_timely_503_while_postgres_is_unresponsive() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn ingest_recovers_when_its_pooled_connections_stop_responding_permanently() {
+    use_fresh_databases();
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let (proxy, through) = Proxy::before(&database).await;
@@ -265,6 +269,8 @@ async fn ingest_recovers_when_its_pooled_connections_stop_responding_permanently
 #[ignore = "system: waits through an outage"]
 async fn killing_database_connections_loses_and_duplicates_no_acknowledged_event() {
     const SENT: i64 = 200;
+    use_fresh_databases();
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let gateway = receiving_for(&database, &database, Order::Lane).await;

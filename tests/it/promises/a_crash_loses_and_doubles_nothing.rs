@@ -6,6 +6,7 @@ use sqlx::{PgPool, Postgres, Transaction};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed};
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::process::{Ledger, booked, database_with_ledger, open_gate, reached};
 use crate::support::work::{
     attempts, dead_reasons, execute, job, lanes, number, numbered_attempts, unfinished,
@@ -58,6 +59,7 @@ async fn blocked(pool: &PgPool, text: &str) {
 #[tokio::test]
 #[ignore = "system: kills processes"]
 async fn a_kill_before_the_commit_acknowledges_nothing_and_the_retry_is_handled_once() {
+    use_fresh_databases();
     // Postgres may or may not finish a statement after its client is killed, so test both cases.
     for (kind, server_goes_on) in KINDS
         .into_iter()
@@ -120,6 +122,7 @@ async fn a_kill_before_the_commit_acknowledges_nothing_and_the_retry_is_handled_
 #[tokio::test]
 #[ignore = "system: kills processes"]
 async fn after_a_kill_between_the_acknowledgement_and_the_handler_another_gateway_runs_it() {
+    use_fresh_databases();
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
         let mut killed = Ledger::start(&database);
@@ -149,7 +152,7 @@ async fn after_a_kill_between_the_acknowledgement_and_the_handler_another_gatewa
 #[ignore = "system: kills processes"]
 async fn a_kill_inside_the_handler_applies_its_write_exactly_once() {
     for kind in KINDS {
-        for step in ["called", "booked"] {
+        for step in each_case(["called", "booked"]) {
             let (database, pool) = database_with_ledger().await;
             let mut killed = Ledger::start(&database);
             deliver(&killed, kind, "p1", json!({"waits_at": [step]})).await;
@@ -201,6 +204,7 @@ async fn stop_settles(pool: &PgPool) -> Transaction<'static, Postgres> {
 #[tokio::test]
 #[ignore = "system: kills processes"]
 async fn a_kill_while_storing_a_result_applies_the_handlers_write_exactly_once() {
+    use_fresh_databases();
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
         let lock = stop_settles(&pool).await;
@@ -222,6 +226,7 @@ async fn a_kill_while_storing_a_result_applies_the_handlers_write_exactly_once()
 #[tokio::test]
 #[ignore = "system: kills processes"]
 async fn a_worker_frozen_while_storing_a_result_blocks_neither_ingest_nor_rescue() {
+    use_fresh_databases();
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
         let lock = stop_settles(&pool).await;
@@ -268,6 +273,7 @@ async fn a_worker_frozen_while_storing_a_result_blocks_neither_ingest_nor_rescue
 #[tokio::test]
 #[ignore = "system: kills processes"]
 async fn a_frozen_workers_result_is_fenced_after_its_job_was_rescued() {
+    use_fresh_databases();
     for kind in KINDS {
         // Test both with and without an open transaction in the handler.
         for (step, drill) in [
@@ -322,6 +328,7 @@ async fn a_frozen_workers_result_is_fenced_after_its_job_was_rescued() {
 #[tokio::test]
 #[ignore = "system: kills processes"]
 async fn a_lone_gateway_frozen_beyond_its_lease_keeps_its_jobs() {
+    use_fresh_databases();
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
         let alone = Ledger::start(&database);
@@ -355,6 +362,7 @@ async fn a_lone_gateway_frozen_beyond_its_lease_keeps_its_jobs() {
 #[tokio::test]
 #[ignore = "system: kills processes"]
 async fn a_frozen_workers_result_is_fenced_while_another_worker_still_runs_the_job() {
+    use_fresh_databases();
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
         // A process uses its own `worker.lease` to decide whether other workers are dead. The process `other` has a
@@ -404,6 +412,7 @@ async fn a_frozen_workers_result_is_fenced_while_another_worker_still_runs_the_j
 #[tokio::test]
 #[ignore = "system: kills processes"]
 async fn a_job_that_kills_its_process_three_times_is_dead_and_its_lane_goes_on() {
+    use_fresh_databases();
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
         let mut first = Ledger::start(&database);

@@ -9,8 +9,8 @@ use hookgate::on;
 use tokio::task::JoinSet;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, config, start, start_with};
-use crate::support::postgres::database;
+use crate::support::gateway::{Signed, config, enable_housekeeping, start, start_with};
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::raw_http::Connection;
 use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, duplicate_actions, recorded};
@@ -64,6 +64,8 @@ async fn thousands_of_concurrent_duplicates_are_all_acknowledged_and_recorded() 
     const CONNECTIONS: usize = 300;
     const EACH: usize = 10;
     const ALL: i64 = (CONNECTIONS * EACH) as i64;
+    use_fresh_databases();
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let mut config = config(&database, "");

@@ -9,7 +9,7 @@ use hookgate::{Context, Handler, HandlerError, Order, Raw, on};
 
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::postgres::use_fresh_databases;
 use crate::support::work::{attempts, database_with_effects, execute, number, unfinished};
 
@@ -80,6 +80,8 @@ fn erratic(log: &Arc<Mutex<Log>>) -> Handler {
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn two_gateways_run_two_hundred_events_of_one_key_in_order_and_one_at_a_time() {
+    use_fresh_databases();
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let log = Arc::new(Mutex::new(Log::default()));
     let first = start(&database, "", vec![erratic(&log)]).await;
@@ -117,6 +119,8 @@ async fn two_gateways_run_two_hundred_events_of_one_key_in_order_and_one_at_a_ti
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn concurrent_events_of_one_key_run_in_the_order_they_were_recorded() {
+    use_fresh_databases();
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let log = Arc::new(Mutex::new(Log::default()));
     let first = start(&database, "", vec![erratic(&log)]).await;

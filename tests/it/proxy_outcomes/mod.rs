@@ -19,7 +19,7 @@ use tokio::time::sleep;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use bank::{Bank, Order, draw};
 
 /// Longer than a lease and `lookup_wait`.
@@ -263,6 +263,7 @@ async fn person(bank: Arc<Bank>, operators: [SocketAddr; 2]) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn no_order_is_created_twice_and_every_response_matches_the_ledger() {
+    use_fresh_databases();
     let number = |name: &str, default: u64| {
         std::env::var(name).map_or(default, |text| text.parse().unwrap())
     };

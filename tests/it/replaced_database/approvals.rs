@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{ask, finds, live, send, server, settings, start, tool};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{client, gateway_builder, toml};
+use crate::support::gateway::{client, enable_housekeeping, gateway_builder, toml};
 use crate::support::postgres_clusters::PostgresClusters;
 
 /// Like a disk's snapshot, this keeps the files' names and the timeline.
@@ -137,6 +137,7 @@ async fn a_proxy_started_on_a_restored_dump_reports_that_keys_may_be_missing() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn restoring_a_recent_snapshot_invalidates_approvals_even_if_one_gateway_lost_nothing() {
+    enable_housekeeping();
     let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let mut bank = Destination::answering(&[]).await;

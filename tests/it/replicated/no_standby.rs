@@ -10,7 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{Pair, accepts, builder, get, names, send};
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{STRIPE_SECRET, Signed, client, toml};
+use crate::support::gateway::{STRIPE_SECRET, Signed, client, enable_housekeeping, toml};
 
 const WAITING: &str = "from pg_stat_activity where wait_event = 'SyncRep'";
 
@@ -59,6 +59,7 @@ const IS_LOST: &str = "query_start < clock_timestamp() - interval '150 ms'";
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn neither_a_request_nor_its_retry_is_acknowledged_even_after_the_primary_restarts() {
+    enable_housekeeping();
     let pair = Pair::new().await;
     let gateway = builder(&pair.toml("")).start().await.unwrap();
     accepts(&gateway, "evt_0").await;
@@ -119,6 +120,7 @@ async fn neither_a_request_nor_its_retry_is_acknowledged_even_after_the_primary_
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn every_kind_of_acknowledgement_and_the_intake_drain_wait_for_the_standby() {
+    enable_housekeeping();
     let pair = Pair::new().await;
     let sources = format!(
         "secrets.sealing_key = {{ literal = '{}=' }}\n\
@@ -270,6 +272,7 @@ async fn every_kind_of_acknowledgement_and_the_intake_drain_wait_for_the_standby
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn a_proxy_sends_nothing_under_a_key_that_only_the_primary_has() {
+    enable_housekeeping();
     // The API refuses connections, so 502 shows that the proxy went on to send.
     let api = tokio::net::TcpSocket::new_v4().unwrap();
     api.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -303,6 +306,7 @@ async fn a_proxy_sends_nothing_under_a_key_that_only_the_primary_has() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn without_a_standby_admin_changes_get_503_and_status_reports_no_missing_process() {
+    enable_housekeeping();
     let pair = Pair::new().await;
     let (handler, _calls) = controlled_handler(on("stripe", &["*"]).name("all"));
     let gateway = builder(&pair.toml(""))
@@ -359,6 +363,7 @@ async fn without_a_standby_admin_changes_get_503_and_status_reports_no_missing_p
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn readiness_names_a_missing_standby_even_if_replication_is_not_required() {
+    enable_housekeeping();
     let pair = Pair::new().await;
     let config = toml(&pair.database("app"), "");
     let gateway = builder(&config).start().await.unwrap();

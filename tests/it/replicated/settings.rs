@@ -6,12 +6,13 @@ use hookgate::on;
 use super::{Pair, accepts, builder, names, send};
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
-use crate::support::gateway::toml;
+use crate::support::gateway::{enable_housekeeping, toml};
 use crate::support::pgbouncer::PgBouncer;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_setting_that_skips_the_standby_is_reported_and_causes_503_until_fixed() {
+    enable_housekeeping();
     let pair = Pair::new().await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("book"));
     let gateway = builder(&pair.toml(""))

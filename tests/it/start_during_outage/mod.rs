@@ -14,10 +14,11 @@ use tempfile::TempDir;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{
-    GITHUB_SECRET, Signed, client, config, gateway_builder, start, start_with, toml,
+    GITHUB_SECRET, Signed, client, config, enable_housekeeping, gateway_builder, start, start_with,
+    toml,
 };
 use crate::support::operator::{get, post};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::proxy::Proxy;
 use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, tables_with};
@@ -144,6 +145,8 @@ async fn events_buffered_at_startup_stay_sealed_and_reach_every_handler_in_order
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn a_platforms_first_gateway_buffers_in_a_bucket_and_then_makes_the_schema() {
+    use_fresh_databases();
+    enable_housekeeping();
     let (outage, s3) = (Outage::new().await, S3::start().await);
     execute(&outage.pool, "drop schema hookgate cascade").await;
     let more = format!(

@@ -11,7 +11,7 @@ use tokio::process::{Child, Command};
 
 use super::Outage;
 use crate::support::eventually::eventually;
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::work::execute;
 
 const TIME_LIMIT: Duration = Duration::from_secs(30);
@@ -150,6 +150,7 @@ async fn dev_and_migrate_do_not_wait() {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn with_an_intake_log_serve_is_ready_at_once_and_exits_with_3_on_a_later_fatal_error() {
+    use_fresh_databases();
     let outage = Outage::new().await;
     let url = outage
         .through
@@ -178,6 +179,7 @@ async fn with_an_intake_log_serve_is_ready_at_once_and_exits_with_3_on_a_later_f
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn on_a_platform_serve_waits_for_a_connection_and_for_writes_and_then_migrates() {
+    use_fresh_databases();
     let administrator = database().await;
     let (pool, name) = (administrator.pool().await, administrator.name());
     let role = format!("role_{name}");
@@ -213,6 +215,7 @@ async fn on_a_platform_serve_waits_for_a_connection_and_for_writes_and_then_migr
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn migrate_waits_for_a_free_connection() {
+    use_fresh_databases();
     let administrator = database().await;
     let (pool, name) = (administrator.pool().await, administrator.name());
     let role = format!("migrator_{name}");

@@ -12,7 +12,7 @@ use hookgate_config::ProcessRole;
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use sha2::{Digest, Sha256};
 
-use super::postgres::{TestDatabase, runs_system_tests};
+use super::postgres::TestDatabase;
 
 /// Secrets of the sources in [`SOURCES`].
 pub const GITHUB_SECRET: &str = "It's a Secret to Everybody";
@@ -79,18 +79,16 @@ thread_local! {
 }
 
 /// Makes the gateways that this test starts from now on run retention, archiving, search indexing and the sampling of
-/// gauges. A test needs this if it asserts what those tasks do, or what they leave alone.
+/// gauges. A test needs this if it asserts what those tasks do, or what they leave alone. A test that generates load
+/// needs it too, because housekeeping also prepares the sessions for ingest and resizes the pools.
 pub fn enable_housekeeping() {
     HOUSEKEEPING.set(true);
 }
 
 /// A builder for a test's gateway. Housekeeping adds a quarter to the cost of a typical test, so it is off unless the test has
-/// called [`enable_housekeeping`]. System tests always have it, and `HOOKGATE_TEST_HOUSEKEEPING=1` gives it to every test.
+/// called [`enable_housekeeping`]. `HOOKGATE_TEST_HOUSEKEEPING=1` gives it to every test.
 pub fn gateway_builder() -> Builder {
-    if HOUSEKEEPING.get()
-        || runs_system_tests()
-        || std::env::var_os("HOOKGATE_TEST_HOUSEKEEPING").is_some()
-    {
+    if HOUSEKEEPING.get() || std::env::var_os("HOOKGATE_TEST_HOUSEKEEPING").is_some() {
         Gateway::builder()
     } else {
         Gateway::builder().without_housekeeping()

@@ -33,6 +33,10 @@ impl PgBouncer {
     /// Starts PgBouncer for the server and the user of `database`. PgBouncer rotates through a few sessions, so that
     /// two statements of a client rarely run in the same session. `more` are further settings.
     pub fn start(database: &TestDatabase, more: &str) -> Option<Self> {
+        assert!(
+            !database.is_reused(),
+            "a test with PgBouncer must call use_fresh_databases() first"
+        );
         let Some(program) = program() else {
             skipped("no PgBouncer is installed (apt-get install pgbouncer)");
             return None;

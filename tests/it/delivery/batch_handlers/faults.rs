@@ -10,7 +10,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{config, pooled};
 use crate::support::lost_response::{COMMIT, LossyProxy};
 use crate::support::pgbouncer;
-use crate::support::postgres::each_case;
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, execute, make_jobs_due, number, unfinished};
 
@@ -38,6 +38,7 @@ async fn has_each_effect_once(fixture: &BatchFixture, order: Order) {
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
 async fn after_a_crash_in_a_batch_each_event_takes_effect_once() {
+    use_fresh_databases();
     for (order, limits) in both_kinds() {
         let (database, pool) = database_with_effects().await;
         // The handler stops between its insert and its commit.
@@ -92,6 +93,7 @@ async fn after_a_crash_in_a_batch_each_event_takes_effect_once() {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn a_lost_batch_commit_or_commit_response_duplicates_no_writes() {
+    use_fresh_databases();
     for (order, limits) in both_kinds() {
         for has_committed in [true, false] {
             let (database, pool) = database_with_effects().await;
@@ -169,6 +171,7 @@ async fn a_job_that_is_taken_over_before_or_while_its_batch_commits_leaves_no_wr
 #[tokio::test]
 #[ignore = "system: needs PgBouncer"]
 async fn batches_commit_behind_a_pooler() {
+    use_fresh_databases();
     for (order, limits) in both_kinds() {
         let (database, pool) = database_with_effects().await;
         let Some(through) = pgbouncer::before(&database) else {

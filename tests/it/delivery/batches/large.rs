@@ -4,8 +4,8 @@ use hookgate::{Order, on};
 use hookgate_providers::MAX_EVENTS;
 
 use super::identity::{batch, event, source};
-use crate::support::gateway::{start, start_receiving};
-use crate::support::postgres::database;
+use crate::support::gateway::{enable_housekeeping, start, start_receiving};
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, recorded};
 use crate::support::work::execute;
@@ -19,6 +19,8 @@ const TRIES: u32 = 20;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_batch_of_ten_thousand_events_is_accepted_deduplicated_and_requeued_in_time() {
+    use_fresh_databases();
+    enable_housekeeping();
     for order in [Order::None, Order::Lane] {
         let database = database().await;
         let pool = database.pool().await;

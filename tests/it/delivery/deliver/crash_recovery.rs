@@ -5,12 +5,13 @@ use hookgate::{Order, on};
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
+use crate::support::postgres::each_case;
 use crate::support::work::{attempts, database_with_effects, execute, number, unfinished};
 
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
 async fn a_job_that_cannot_be_rescued_does_not_block_the_rescue_of_others() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
             controlled_handler(on("stripe", &["*"]).name("lost").order(order));
@@ -70,7 +71,7 @@ async fn a_job_that_cannot_be_rescued_does_not_block_the_rescue_of_others() {
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
 async fn a_rescue_succeeds_even_if_its_attempt_row_cannot_be_written() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
             controlled_handler(on("stripe", &["*"]).name("lost").order(order));
@@ -147,10 +148,10 @@ async fn a_rescued_lane_runs_before_lanes_that_became_due_after_it() {
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
 async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
-    for (order, claims) in [
+    for (order, claims) in each_case([
         (Order::None, "hookgate.jobs"),
         (Order::Lane, "hookgate.lanes"),
-    ] {
+    ]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
             controlled_handler(on("stripe", &["*"]).name("lost").order(order));

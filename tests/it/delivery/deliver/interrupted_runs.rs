@@ -8,7 +8,7 @@ use tokio::net::TcpListener;
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
-use crate::support::postgres::TestDatabase;
+use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::work::{
     attempts, database_with_effects, dead_reasons, execute, job, lanes, numbered_attempts,
     unfinished,
@@ -23,7 +23,7 @@ async fn impatient(database: &TestDatabase, handler: &Handler) -> Running {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn a_job_cut_off_by_three_new_gateways_is_dead_and_halts_its_lane() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let named = on("stripe", &["*"]).name("deploy").attempts(1).order(order);
         let (handler, mut calls) = controlled_handler(if order == Order::Lane {

@@ -8,7 +8,7 @@ use hookgate::{Context, HandlerError, Order, Raw, on};
 use sqlx::{Connection, Executor, PgConnection, PgPool};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::postgres::server_of_its_own;
 use crate::support::work::{execute, number};
 
@@ -31,6 +31,7 @@ async fn entries_read(pool: &PgPool) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn polls_do_not_rescan_finished_jobs_while_an_old_snapshot_is_held() {
+    enable_housekeeping();
     let (server, _watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;
     let done = Arc::new(AtomicI64::new(0));

@@ -11,7 +11,7 @@ use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::lost_response::{COMMIT, DONE, DONE_UNORDERED, FAILED, LossyProxy};
-use crate::support::postgres::{TestDatabase, server_of_its_own};
+use crate::support::postgres::{TestDatabase, server_of_its_own, use_fresh_databases};
 use crate::support::work::{
     attempts, database_with_effects, dead_reasons, effects, execute, jobs, lanes, number,
     numbered_attempts, unfinished, workers,
@@ -114,6 +114,7 @@ impl LostCommitFixture {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn a_job_does_not_run_again_when_the_response_to_its_commit_is_lost() {
+    use_fresh_databases();
     for order in [Order::None, Order::Lane] {
         for writes in [true, false] {
             let mut fixture = start_fixture(order).await;
@@ -149,6 +150,7 @@ async fn a_job_does_not_run_again_when_the_response_to_its_commit_is_lost() {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn after_a_lost_commit_a_job_runs_again_only_if_it_had_writes() {
+    use_fresh_databases();
     for order in [Order::None, Order::Lane] {
         // If the handler made no database writes, the worker only retries storing the result. If it made some, they
         // were rolled back together with the result, so the job runs again.
@@ -181,6 +183,7 @@ async fn after_a_lost_commit_a_job_runs_again_only_if_it_had_writes() {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn a_failure_counts_once_when_the_response_to_storing_it_is_lost() {
+    use_fresh_databases();
     for order in [Order::None, Order::Lane] {
         let mut fixture = start_fixture(order).await;
         let first = fixture.calls.next().await;
@@ -221,6 +224,7 @@ async fn a_failure_counts_once_when_the_response_to_storing_it_is_lost() {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn a_connection_killed_during_commit_neither_loses_nor_duplicates_writes() {
+    use_fresh_databases();
     for order in [Order::None, Order::Lane] {
         let mut fixture = start_fixture(order).await;
         // This deferred trigger kills its own database session during the first attempt's COMMIT.

@@ -61,7 +61,7 @@ async fn a_job_whose_claim_was_committed_but_not_confirmed_is_requeued() {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
             controlled_handler(on("stripe", &["*"]).name("patient").order(order));
@@ -165,6 +165,7 @@ async fn accepting(
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn a_forward_whose_result_is_lost_in_an_outage_is_resent_in_order_with_its_key() {
+    use_fresh_databases();
     for another in [false, true] {
         let (database, pool) = database_with_effects().await;
         let (proxy, through) = Proxy::before(&database).await;

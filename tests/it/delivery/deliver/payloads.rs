@@ -8,7 +8,9 @@ use hookgate_embedded::Embedded;
 
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
+use crate::support::gateway::{
+    SHORT_LEASE, Signed, config, enable_housekeeping, start, start_with,
+};
 use crate::support::plans::{plans, stage};
 use crate::support::postgres::use_fresh_databases;
 use crate::support::proxy::Proxy;
@@ -104,6 +106,7 @@ fn reads_of_one_payload(server: &Embedded) -> usize {
 #[ignore = "system: puts the gateway under load"]
 async fn many_claims_at_once_lower_the_size_limit_for_payloads_read_with_a_claim() {
     const JOBS: usize = 1200;
+    enable_housekeeping();
     let Some((server, _watchdog, database, pool)) = stage().await else {
         return;
     };
@@ -295,6 +298,7 @@ async fn jobs_that_wait_for_locked_payloads_leave_a_connection_for_results() {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn a_gateway_that_freezes_while_it_receives_payloads_does_not_keep_their_lanes_locked() {
+    use_fresh_databases();
     fn handler() -> Handler {
         let named = on("stripe", &["*"])
             .name("mail")

@@ -8,8 +8,10 @@ use sqlx::PgPool;
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
-use crate::support::postgres::use_fresh_databases;
+use crate::support::gateway::{
+    SHORT_LEASE, Signed, config, enable_housekeeping, start, start_with,
+};
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::work::{database_with_effects, effects, execute, number, unfinished};
 
 /// The number of concurrent jobs. It exceeds the number of database connections that a gateway has by default.
@@ -38,6 +40,8 @@ async fn all_end(pool: &PgPool) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn all_jobs_finish_when_a_handler_runs_at_high_concurrency() {
+    use_fresh_databases();
+    enable_housekeeping();
     for order in [Order::Lane, Order::None] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = controlled_handler(
@@ -78,6 +82,8 @@ fn writing(name: &str, order: Order) -> Handler {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn handlers_that_write_finish_a_backlog_with_only_two_connections() {
+    use_fresh_databases();
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let handlers = vec![writing("lane", Order::Lane), writing("alone", Order::None)];
     let mut config = config(&database, "");
@@ -92,6 +98,8 @@ async fn handlers_that_write_finish_a_backlog_with_only_two_connections() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn ordered_forwards_with_default_settings_work_off_a_backlog_beside_handlers() {
+    use_fresh_databases();
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let destination = Destination::answering(&[]).await;
     let forward = |n| {
@@ -150,7 +158,7 @@ async fn jobs_interrupted_by_a_crash_are_retried_concurrently() {
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn a_new_event_does_not_wait_for_the_whole_backlog() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
             controlled_handler(on("stripe", &["*"]).name("one").order(order).concurrency(1));

@@ -9,7 +9,7 @@ use serde_json::Value;
 use sqlx::PgPool;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::plans::{plans, stage};
 use crate::support::postgres::TestDatabase;
 use crate::support::work::{execute, number};
@@ -207,6 +207,7 @@ fn length(log: &Path) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn query_plans_stay_efficient_on_large_tables_before_and_after_analyze() {
+    enable_housekeeping();
     let Some((server, _watchdog, database, pool)) = stage().await else {
         return;
     };
@@ -233,6 +234,7 @@ async fn query_plans_stay_efficient_on_large_tables_before_and_after_analyze() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn query_plans_cached_on_empty_tables_stay_efficient_on_large_ones() {
+    enable_housekeeping();
     let Some((server, _watchdog, database, pool)) = stage().await else {
         return;
     };

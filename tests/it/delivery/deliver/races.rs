@@ -7,7 +7,7 @@ use hookgate::{Order, Running, on};
 use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
-use crate::support::postgres::{TestDatabase, each_case};
+use crate::support::postgres::{TestDatabase, each_case, use_fresh_databases};
 use crate::support::work::{
     attempts, database_with_effects, effects, execute, lanes, number, numbered_attempts, unfinished,
 };
@@ -24,6 +24,7 @@ async fn short_leased(database: &TestDatabase, order: Order) -> (Running, Calls)
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn a_worker_whose_heartbeats_are_blocked_starts_no_jobs_and_another_takes_over() {
+    use_fresh_databases();
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (mute, mut of_mute) = short_leased(&database, order).await;
@@ -73,6 +74,7 @@ async fn a_worker_whose_heartbeats_are_blocked_starts_no_jobs_and_another_takes_
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn a_worker_whose_heartbeats_are_blocked_releases_its_lane() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) =
         controlled_handler(on("stripe", &["*"]).name("book").order(Order::Lane));

@@ -64,7 +64,7 @@ async fn a_success_that_the_database_rejects_becomes_a_failure_with_that_error()
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn a_job_whose_result_cannot_be_stored_frees_its_slot_and_runs_again() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = controlled_handler(
             on("stripe", &["*"])

@@ -10,6 +10,7 @@ use hookgate_config::ProcessRole;
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_receiving, start_with};
+use crate::support::postgres::each_case;
 use crate::support::work::{
     attempts, database_with_effects, effects, job, jobs, lanes, numbered_attempts, unfinished,
     workers,
@@ -73,7 +74,7 @@ async fn a_shutdown_finishes_the_running_job_and_returns_the_other_claimed_jobs(
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
 async fn a_job_that_outlasts_shutdown_grace_is_rolled_back_and_requeued_every_time() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
             controlled_handler(on("stripe", &["*"]).name("endless").order(order));

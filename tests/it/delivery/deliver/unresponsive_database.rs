@@ -9,7 +9,7 @@ use hookgate_config::ProcessRole;
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_receiving, start_with};
-use crate::support::postgres::TestDatabase;
+use crate::support::postgres::{TestDatabase, use_fresh_databases};
 use crate::support::proxy::Proxy;
 use crate::support::work::{database_with_effects, effects, execute, number, unfinished};
 
@@ -27,6 +27,7 @@ async fn listening(database: &TestDatabase, handler: Handler) -> Running {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn a_worker_replaces_unresponsive_connections_and_finishes_its_jobs() {
+    use_fresh_databases();
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (proxy, through) = Proxy::before(&database).await;
@@ -78,6 +79,7 @@ async fn a_worker_replaces_unresponsive_connections_and_finishes_its_jobs() {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn a_silent_listen_connection_is_replaced_long_before_the_next_poll() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let (proxy, through) = Proxy::before(&database).await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("deaf"));
@@ -146,6 +148,7 @@ async fn notifications_are_sent_while_handlers_hold_every_worker_connection() {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn notifications_for_a_burst_of_events_are_throttled() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let (handler, _calls) = controlled_handler(on("stripe", &["*"]).name("burst"));
     let gateway = start(&database, "", vec![handler]).await;

@@ -21,7 +21,7 @@ use crate::support::built::example;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, STANDARD_SECRET, Signed, client, toml};
 use crate::support::ports::free_port;
-use crate::support::postgres::{TestDatabase, database, fresh_folder};
+use crate::support::postgres::{TestDatabase, database, fresh_folder, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::work::{execute, number};
 
@@ -168,6 +168,7 @@ async fn a_crash_before_a_steps_result_is_stored_repeats_the_call_with_the_same_
 #[tokio::test]
 #[ignore = "system: kills processes"]
 async fn a_message_is_still_sent_after_a_crash_right_after_the_commit() {
+    use_fresh_databases();
     let ((database, pool), (bank, mut charges)) = (tables().await, bank().await);
     let port = free_port();
     let payments = Payments::start(&database, bank, port);

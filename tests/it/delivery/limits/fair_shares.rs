@@ -10,7 +10,7 @@ use sqlx::PgPool;
 use super::backlog::{backlog, begun, pause};
 use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, config, start_with};
+use crate::support::gateway::{Signed, config, enable_housekeeping, start_with};
 use crate::support::postgres::use_fresh_databases;
 use crate::support::work::{database_with_effects, execute, number, unfinished};
 
@@ -158,5 +158,7 @@ async fn a_few_jobs_of_one_source_do_not_wait_for_the_backlog_of_another() {
 #[tokio::test]
 #[ignore = "slow: makes 200,000 rows"]
 async fn a_few_jobs_of_one_source_do_not_wait_for_200_000_of_another() {
+    use_fresh_databases();
+    enable_housekeeping();
     ten_beside(200_000).await;
 }

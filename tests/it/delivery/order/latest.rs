@@ -11,6 +11,7 @@ use super::{OrderFixture, outcomes};
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::work::{
     database_with_effects, dead_reasons, execute, jobs, make_jobs_due, number, unfinished,
 };
@@ -36,6 +37,8 @@ async fn expect_outcomes(fixture: &OrderFixture, delivery: Uuid, expected: &[&st
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn of_a_thousand_updates_that_come_while_the_handler_runs_only_the_newest_is_handled() {
+    use_fresh_databases();
+    enable_housekeeping();
     let mut fixture = latest().await;
     let first = fixture.send("evt_0", "hot", 0).await;
     let running = fixture.calls.next().await;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{OrderFixture, outcomes};
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;
-use crate::support::postgres::each_case;
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::work::{attempts, dead_reasons, execute, jobs, number, unfinished};
 
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
@@ -419,6 +419,7 @@ async fn the_lanes_api_rejects_unknown_states_lanes_and_actions_and_read_only_to
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn a_lane_search_scans_a_limited_number_per_page_and_continues_by_cursor() {
+    use_fresh_databases();
     let mut fixture = lanes_fixture().await;
     fixture.send("evt_1", "hot", 1).await;
     fixture.calls.next().await.succeed();

@@ -11,7 +11,7 @@ use super::{OrderFixture, outcomes};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
-use crate::support::postgres::each_case;
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::work::{database_with_effects, execute, number, unfinished};
 
 /// An event's type, the subscription's status, and its status before.
@@ -112,6 +112,7 @@ async fn endings(order: Order, steps: [Step; 5], is_one_by_one: bool) -> [i64; 2
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn every_permutation_of_a_subscriptions_life_ends_in_its_last_state() {
+    use_fresh_databases();
     assert_eq!(endings(Order::Latest, LIFE, true).await, [120, 0]);
     assert_eq!(endings(Order::Latest, LIFE, false).await, [120, 0]);
     assert_eq!(endings(Order::Lane, LIFE, false).await, [120, 0]);

@@ -15,7 +15,7 @@ use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
 use crate::support::log::Log;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::skipped::skipped;
 use crate::support::work::{dead_reasons, last_error};
 
@@ -274,6 +274,7 @@ async fn the_stream_keeps_its_newest_entries_and_markers_last_for_key_ttl() {
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn without_config_permission_only_the_oversized_entry_fails() {
+    use_fresh_databases();
     let Some(fixture) = DestinationFixture::<Redis>::with(Fault::None, "retry = ['1h']").await
     else {
         return;

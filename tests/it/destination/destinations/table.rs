@@ -169,6 +169,7 @@ async fn bytes_are_kept_and_json_is_queryable_where_postgres_can_hold_it() {
 #[ignore = "system: needs PgBouncer"]
 async fn two_gateways_write_a_row_for_each_event_of_a_batch_into_their_own_database_through_a_pooler()
  {
+    use_fresh_databases();
     let database = database().await;
     let through = pgbouncer::before(&database).unwrap_or_else(|| database.clone());
     let more = "[source.gocardless]\nprovider = 'gocardless'\nsecrets = ['secret-of-gocardless']";

@@ -7,8 +7,8 @@ use tokio::net::TcpListener;
 
 use super::{first_error, forward};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
-use crate::support::postgres::each_case;
+use crate::support::gateway::{Signed, enable_housekeeping, start};
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::work::{database_with_effects, number};
 
 /// Sends `answer` after a request's head, and closes the connection without reading the rest.
@@ -60,6 +60,8 @@ async fn attempts(answer: Vec<u8>, events: usize, size: usize) -> PgPool {
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn a_response_that_arrives_before_the_body_is_fully_sent_decides_the_outcome() {
+    use_fresh_databases();
+    enable_housekeeping();
     for (status, outcome) in [("413 Payload Too Large", "failed"), ("200 OK", "ok")] {
         let answer =
             format!("HTTP/1.1 {status}\r\ncontent-length: 9\r\nconnection: close\r\n\r\n8 MB most");

@@ -8,11 +8,12 @@ use tokio::process::Command;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, toml};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 
 #[tokio::test]
 #[ignore = "slow: .ci/long slow"]
 async fn a_thousand_forwards_run_within_the_usual_limit_of_open_files() {
+    use_fresh_databases();
     let database = database().await;
     let mut destination = Destination::answering(&[]).await;
     let to = destination.url();

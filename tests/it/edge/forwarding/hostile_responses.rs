@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::raw_destination::{RawDestination, ScriptedResponse};
 use super::{attempts, forward};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{Signed, enable_housekeeping, start};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::work::{database_with_effects, number};
 
 #[tokio::test]
@@ -205,6 +206,8 @@ async fn an_endless_or_malformed_response_affects_only_its_own_attempt() {
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn an_early_413_response_is_recorded_while_the_body_is_still_being_sent() {
+    use_fresh_databases();
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let too_large = ScriptedResponse::endless(
         "HTTP/1.1 413 No\r\ncontent-length: 0\r\n\r\n",

@@ -9,7 +9,8 @@ use tokio::sync::Barrier;
 use super::{ACME, CommandRequest, SOURCE, location, order, pays};
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{start, start_receiving};
+use crate::support::gateway::{enable_housekeeping, start, start_receiving};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, effects, unfinished};
 
@@ -48,6 +49,8 @@ async fn two_concurrent_identical_commands_have_one_effect_and_the_same_response
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn a_hundred_agents_with_one_key_at_two_gateways_have_one_effect_and_leave_the_pool_free() {
+    use_fresh_databases();
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(pays());
     let gateways = [

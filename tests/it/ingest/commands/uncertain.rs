@@ -421,7 +421,7 @@ fn looking_up(url: &str) -> String {
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
 async fn a_lookups_404_counts_only_after_the_earlier_attempt_had_time_to_finish() {
-    for outcome in ["failed", "timeout", "lost"] {
+    for outcome in each_case(["failed", "timeout", "lost"]) {
         let (database, mut api) = (
             database().await,
             Destination::answering(&[504, 404, 404]).await,

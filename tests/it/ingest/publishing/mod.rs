@@ -11,7 +11,7 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::pgbouncer::before;
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::work::{execute, number, unfinished};
 
@@ -64,6 +64,7 @@ async fn all_done(pool: &PgPool) {
 #[tokio::test]
 #[ignore = "system: needs PgBouncer"]
 async fn only_committed_messages_are_delivered_in_order_and_with_retries() {
+    use_fresh_databases();
     let database = database().await;
     let (pool, mut destination) = (database.pool().await, Destination::answering(&[500]).await);
     let gateway = start(&database, &forward(&destination), Vec::new()).await;

@@ -10,7 +10,7 @@ use super::{GatewayProcess, SHOP};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping};
-use crate::support::postgres::{database, each_case};
+use crate::support::postgres::{database, each_case, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -160,6 +160,7 @@ async fn a_missed_event_delivered_by_a_replacement_handler_waits_for_an_operator
 #[ignore = "slow: .ci/long slow"]
 async fn a_frozen_process_that_resumes_restores_its_config_and_gets_missed_events() {
     use rustix::process::{Pid, Signal, kill_process};
+    use_fresh_databases();
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let old = GatewayProcess::start(&database, &file(0, "push", "", &destination));

@@ -3,7 +3,7 @@
 use super::{GatewayProcess, SHOP};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 use crate::support::rows::count;
 
 pub(super) fn forward(name: &str, from: &str, events: &str, to: &str) -> String {
@@ -248,7 +248,7 @@ async fn events_received_under_a_sources_old_name_reach_the_renamed_sources_hand
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn a_rejected_request_can_be_released_after_a_source_rename_but_not_after_removal() {
-    for (from, is_released) in [("new", true), ("*", false)] {
+    for (from, is_released) in each_case([("new", true), ("*", false)]) {
         let (database, mut destination) = (database().await, Destination::answering(&[]).await);
         let (pool, url) = (database.pool().await, destination.url());
         let wrong = SHOP
@@ -306,7 +306,7 @@ async fn a_replay_skips_a_handler_that_no_longer_subscribes_to_the_source() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn a_renamed_source_inherits_its_pauses_once() {
-    for scope in ["", "--handler app"] {
+    for scope in each_case(["", "--handler app"]) {
         let (database, mut destination) = (database().await, Destination::answering(&[]).await);
         let (pool, url) = (database.pool().await, destination.url());
         let file =

@@ -8,7 +8,7 @@ use super::routing::forward;
 use super::{GatewayProcess, SHOP};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, each_case};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -96,7 +96,8 @@ impl Releases {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn events_dropped_by_a_wrong_ordering_key_are_reported_after_a_rollback() {
-    for (source, handler) in [([BY_ID, BY_TYPE], ["", ""]), (["", ""], [BY_ID, BY_TYPE])] {
+    for (source, handler) in each_case([([BY_ID, BY_TYPE], ["", ""]), (["", ""], [BY_ID, BY_TYPE])])
+    {
         let (database, destination) = (database().await, Destination::answering(&[]).await);
         let (pool, app) = (
             database.pool().await,

@@ -12,7 +12,7 @@ use super::{
 use crate::support::days::{day, tables};
 use crate::support::eventually::eventually;
 use crate::support::operator::{get, post};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault, Quirk, S3};
 use crate::support::work::{execute, number};
@@ -125,6 +125,7 @@ async fn startup_fails_if_the_archive_bucket_is_missing_or_versioned() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits for crash recovery"]
 async fn crashes_during_archiving_neither_lose_nor_duplicate_deliveries() {
+    use_fresh_databases();
     let (database, s3) = (database().await, S3::start().await);
     let (pool, file) = (database.pool().await, format!("{ARCHIVE}{}", s3.section()));
     empty_day(&pool, day(1)).await;

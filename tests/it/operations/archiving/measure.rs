@@ -12,8 +12,8 @@ use crate::edge::privacy_encryption::sealing;
 use crate::support::days::{day, id, tables};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::gateway::{Signed, enable_housekeeping, start};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::s3::Seaweed;
 use crate::support::sealing::KEY;
@@ -87,6 +87,8 @@ async fn disk_per_event(settings: &str) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long archive: needs a package from npm"]
 async fn an_encrypted_event_takes_no_more_disk_than_an_unencrypted_one() {
+    use_fresh_databases();
+    enable_housekeeping();
     let unencrypted = disk_per_event("").await;
     let encrypted = disk_per_event(&sealing(&[KEY])).await;
 
@@ -121,6 +123,8 @@ async fn archive(database: &TestDatabase, pool: &PgPool, file: &str, of_month: u
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long archive: takes minutes, and needs a package from npm"]
 async fn the_archive_takes_half_the_bytes_at_most_in_memory_that_does_not_grow() {
+    use_fresh_databases();
+    enable_housekeeping();
     let (database, seaweed, payloads) = (
         database().await,
         Seaweed::start().await.expect("SeaweedFS"),

@@ -362,6 +362,7 @@ async fn a_check_that_fails_is_a_finding_and_hides_no_other() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn a_slow_plan_is_no_outage_of_the_database() {
+    use_fresh_databases();
     let database = database().await;
     let folder = tempfile::tempdir().unwrap();
     let settings = format!("{}operator_connections = 1\n", toml(&database, ""));

@@ -5,7 +5,7 @@ use hookgate::config::{Mode, Settings};
 
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{STRIPE_SECRET, client, gateway_builder, toml};
+use crate::support::gateway::{STRIPE_SECRET, client, enable_housekeeping, gateway_builder, toml};
 use crate::support::operator::get;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
@@ -37,6 +37,7 @@ async fn subjects(gateway: &Running, kind: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits for a stall"]
 async fn only_the_handler_without_a_limit_is_stalled_and_the_gateway_stays_ready() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let destination = Destination::answering(&[]).await;

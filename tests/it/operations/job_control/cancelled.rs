@@ -8,7 +8,7 @@ use super::{ask, audited, deliver, miscounted, post};
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
-use crate::support::postgres::each_case;
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::work::{
     attempts, database_with_effects, dead_reasons, effects, execute, lanes, number, unfinished,
 };
@@ -243,6 +243,7 @@ async fn a_failing_head_that_is_cancelled_frees_its_lane_at_once() {
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn a_large_cancel_reports_more_and_keeps_lane_counts_correct() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let (mail, _calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
     let gateway = start(&database, "", vec![mail]).await;

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use crate::support::gateway::Signed;
+use crate::support::postgres::each_case;
 use crate::support::process::{Ledger, booked, database_with_ledger, open_gate, reached};
 use crate::support::work::{dead_reasons, number, unfinished};
 
@@ -28,7 +29,7 @@ async fn running_suspects(pool: &PgPool) -> i64 {
 #[tokio::test]
 #[ignore = "system: kills processes"]
 async fn only_the_crashing_job_is_marked_poison_and_concurrent_jobs_complete() {
-    for kind in ["charge.succeeded", "payment_intent.succeeded"] {
+    for kind in each_case(["charge.succeeded", "payment_intent.succeeded"]) {
         let (database, pool) = database_with_ledger().await;
         let mut first = Ledger::start(&database);
         for id in ["p1", "p2", "p3"] {

@@ -12,7 +12,7 @@ use super::{deliver, post};
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
-use crate::support::postgres::use_fresh_databases;
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::work::{
     attempts, database_with_effects, dead_reasons, execute, last_error, number, unfinished,
 };
@@ -66,7 +66,7 @@ async fn answer(mut stream: TcpStream, rudeness: Rudeness) {
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
 async fn a_malformed_or_missing_response_fails_the_attempt_within_the_timeout() {
-    for (rudeness, outcome, said) in [
+    for (rudeness, outcome, said) in each_case([
         (Rudeness::Garbage, "failed", ""),
         (Rudeness::EndlessHeaders, "failed", ""),
         (Rudeness::EndlessBody, "failed", "500"),
@@ -74,7 +74,7 @@ async fn a_malformed_or_missing_response_fails_the_attempt_within_the_timeout() 
         (Rudeness::ClosesInItsBody, "failed", "500"),
         (Rudeness::ClosesAtOnce, "failed", ""),
         (Rudeness::SaysNothing, "timeout", "not done within"),
-    ] {
+    ]) {
         let (database, pool) = database_with_effects().await;
         let to = rude(rudeness).await;
         let limit = if outcome == "timeout" { "2s" } else { "15s" };
@@ -166,7 +166,7 @@ async fn a_handler_that_allocates_blocks_panics_or_hangs_does_not_affect_others(
         (named("bad").run(panics), "panic"),
         (named("bad").timeout(limit).run(hangs), "timeout"),
     ];
-    for (handler, outcome) in table {
+    for (handler, outcome) in each_case(table) {
         let (gateway, pool) = beside(handler).await;
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         let of = |name: &str, outcome: &str| {

@@ -8,7 +8,7 @@ use super::{ask, audited, deliver, get, handler, miscounted, post};
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
-use crate::support::postgres::each_case;
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::work::{database_with_effects, dead_reasons, execute, number, unfinished};
 
 #[tokio::test]
@@ -270,6 +270,7 @@ async fn a_redrive_leaves_unapproved_jobs_and_jobs_with_compensations() {
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn a_redrive_scans_past_more_unmovable_jobs_than_its_batch_limit() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let (old, new) = (
         controlled_handler(on("stripe", &["*"]).name("old")).0,

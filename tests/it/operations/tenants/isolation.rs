@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{ACME, ADMIN, TenantFixture, answer, change, get, items, post, tokens, url};
 use crate::support::gateway::{Signed, client, gateway_builder, toml};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -231,6 +231,7 @@ async fn a_tenant_finds_only_its_own_jobs_by_key() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn pagination_cursors_reveal_nothing_about_other_tenants() {
+    use_fresh_databases();
     let fixture = TenantFixture::new().await;
     let [delivery, lane, _] = ids(&fixture, "globex").await;
     let id = format!("('{}' || lpad(to_hex(n), 12, '0'))::uuid", &delivery[..24]);

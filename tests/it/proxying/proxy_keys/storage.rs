@@ -6,6 +6,7 @@ use serde_json::json;
 use super::fixture::{ProxyFixture, ProxyGateway, SECRET};
 use crate::support::eventually::eventually;
 use crate::support::pgbouncer;
+use crate::support::postgres::use_fresh_databases;
 use crate::support::rows::{count, tables_with};
 use crate::support::work::execute;
 
@@ -145,6 +146,7 @@ async fn responses_expire_before_keys_and_uncertain_requests_outlive_both() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
 async fn requests_that_share_commits_each_get_their_own_response_also_behind_a_pooler() {
+    use_fresh_databases();
     let fixture = ProxyFixture::new().await;
     let direct = fixture.gateway("").await;
     let Some(through) = pgbouncer::before(&fixture.database) else {

@@ -27,6 +27,7 @@ async fn stopped_while<F: Fake>(events: i64) -> RepairFixture<F> {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn a_start_recovers_the_events_missed_while_the_gateway_was_stopped() {
+    use_fresh_databases();
     let (stripe, github) = tokio::join!(stopped_while::<Stripe>(120), stopped_while::<GitHub>(90));
     assert!(
         stripe.fake.requests().len() < 40,
@@ -42,6 +43,8 @@ async fn a_start_recovers_the_events_missed_while_the_gateway_was_stopped() {
 #[tokio::test]
 #[ignore = "long repair: GitHub's rate makes this take more than a minute"]
 async fn long_a_start_recovers_a_thousand_missed_events() {
+    use_fresh_databases();
+    enable_housekeeping();
     stopped_while::<Stripe>(1000).await;
     let fixture = RepairFixture::<GitHub>::new().await;
     let missed = fixture.miss(1000);
@@ -90,6 +93,8 @@ async fn missed_events_among_many_pages_are_resent_by_their_long_ids() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long repair: takes minutes"]
 async fn long_seven_thousand_missed_events_are_found_among_fifty_thousand() {
+    use_fresh_databases();
+    enable_housekeeping();
     missed_among::<GitHub>(50_000, 100).await;
     missed_among::<Stripe>(50_000, 100).await;
 }

@@ -6,7 +6,8 @@ use hookgate::config::{Mode, Settings};
 
 use super::{FAST, RepairFixture, count, handler};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, toml};
+use crate::support::gateway::{enable_housekeeping, gateway_builder, toml};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::providers::Fault;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
@@ -122,6 +123,8 @@ async fn a_quiet_source_costs_two_requests_a_comparison_also_in_a_crash_loop() {
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn a_comparison_reads_only_the_receipts_of_its_window() {
+    use_fresh_databases();
+    enable_housekeeping();
     let fixture = RepairFixture::<Stripe>::new().await;
     fixture.started(FAST).await.shutdown().await;
     let stored = "insert into hookgate.receipts (source, key, delivery, event, fingerprint)

@@ -144,7 +144,8 @@ impl TestDatabase {
         (Ipv4Addr::LOCALHOST, self.options.get_port()).into()
     }
 
-    fn is_reused(&self) -> bool {
+    /// Whether this handle connects through the sessions that tests pass on to each other.
+    pub fn is_reused(&self) -> bool {
         let socket = self.options.get_socket();
         socket
             .zip(CLUSTER.get())
@@ -203,29 +204,24 @@ thread_local! {
 }
 
 /// Gives the current test databases that no test has used, with direct connections over TCP. A test needs this if it
-/// counts sessions, reads statistics or query plans, or changes the settings of new sessions. It should also call this
-/// if it alters hookgate's tables, because that would cost the next test its warm sessions.
+/// counts, terminates or freezes sessions, reads statistics or query plans, changes the settings of new sessions, or
+/// uses PgBouncer. It should also call this if it generates load or alters hookgate's tables, because that would cost
+/// the next test its warm sessions.
 pub fn use_fresh_databases() {
     NEEDS_FRESH.set(true);
 }
 
-/// Whether this process was asked to run the tests that are marked as system tests.
-pub fn runs_system_tests() -> bool {
-    std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored")
-}
-
 /// Returns a migrated database without data, which no other running test uses.
 ///
-/// The tests in `tests/it` reuse databases, except for system tests and those that call [`use_fresh_databases`].
+/// The tests in `tests/it` reuse databases, except for those that call [`use_fresh_databases`].
 /// `HOOKGATE_TEST_FRESH_DATABASES=1` turns reuse off.
 pub async fn database() -> TestDatabase {
     let program = std::env::current_exe().expect("this program");
     let is_integration_test = program
         .file_name()
         .is_some_and(|name| name.as_encoded_bytes().starts_with(b"it-"));
-    let needs_fresh = NEEDS_FRESH.get()
-        || runs_system_tests()
-        || std::env::var_os("HOOKGATE_TEST_FRESH_DATABASES").is_some();
+    let needs_fresh =
+        NEEDS_FRESH.get() || std::env::var_os("HOOKGATE_TEST_FRESH_DATABASES").is_some();
     if is_integration_test && !needs_fresh {
         return Box::pin(reuse::database()).await;
     }

@@ -14,7 +14,7 @@ use crate::destination::destinations::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
 use crate::support::kafka::{Front, apache};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::work::{attempts, numbered_attempts};
 
 crate::destination::destinations::conformance::conformance!(
@@ -384,6 +384,7 @@ async fn a_reconnect_gets_a_new_producer_id_and_waits_for_a_slow_broker() {
 #[tokio::test]
 #[ignore = "long kafka: needs three brokers"]
 async fn killing_leaders_loses_and_duplicates_no_records_and_keeps_key_order() {
+    use_fresh_databases();
     let topic = Topic::with(Fault::None).await.unwrap();
     let (to, login) = (topic.direct(&topic.name), login("scram-sha-512", SECRET));
     let more = "order = 'lane'\nattempts = 1000\nretry = ['200ms']\nbreaker = false";

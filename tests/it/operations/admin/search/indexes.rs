@@ -257,6 +257,7 @@ async fn indexed_search_finds_late_deliveries_and_new_handler_keys_but_no_erased
 #[ignore = "system: needs PgBouncer"]
 async fn an_index_build_does_not_block_ingest_and_recovers_from_a_crash() {
     enable_housekeeping();
+    use_fresh_databases();
     let history = History::on(database().await, 2_000).await;
     let (pool, table) = (history.pool(), history.table("deliveries", 1));
     let crashed = format!(

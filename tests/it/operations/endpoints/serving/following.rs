@@ -51,6 +51,7 @@ async fn another_gateway_serves_new_endpoints_at_once_and_soon_rejects_disabled_
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn in_a_database_outage_known_endpoints_are_spooled_and_unknown_ones_get_503() {
+    use_fresh_databases();
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let (proxy, through) = Proxy::before(&database).await;
     let (handler, mut runs) = recording_handler(on("shop", &["*"]).name("book"));

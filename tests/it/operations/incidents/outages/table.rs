@@ -17,8 +17,8 @@ use crate::operations::incidents::{
 use crate::support::destination::Destination;
 use crate::support::endpoints::start;
 use crate::support::eventually::eventually;
-use crate::support::gateway::client;
-use crate::support::postgres::database;
+use crate::support::gateway::{client, enable_housekeeping};
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::rows::count;
 
 const HANDLERS: [(&str, &str); 4] = [
@@ -73,6 +73,8 @@ async fn every_outage_alerts_once_and_drains_in_order_with_rare_traffic_and_two_
 }
 
 async fn run(traffic: Traffic, gateway_count: usize) {
+    use_fresh_databases();
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let mut pager_destination = Destination::answering(&[]).await;

@@ -133,7 +133,7 @@ impl SessionPool {
 }
 
 /// Changes a startup message so that the session keeps its query plans. The admin API has each execution planned anew,
-/// which pays off only for large tables. Tests with fresh databases, and so all system tests, keep that setting.
+/// which pays off only for large tables. Tests with fresh databases keep that setting.
 fn with_cached_plans(startup: &[u8]) -> Vec<u8> {
     match std::str::from_utf8(startup) {
         Ok(text) => text
