@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
+use hookgate_testkit::build_folder;
+
 /// The path of the `hookgate` binary, which cargo builds for every integration test of the root package.
 pub fn hookgate() -> &'static Path {
     static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| build_folder().join("hookgate"));
@@ -36,11 +38,7 @@ pub fn cargo() -> Command {
             cargo.env_remove(name);
         }
     }
+    // CI sets this variable only to run the tests, and it would cause a rebuild too.
+    cargo.env_remove("RUSTC_BOOTSTRAP");
     cargo
-}
-
-fn build_folder() -> PathBuf {
-    let this = std::env::current_exe().expect("this program");
-    // target/debug/build/hookgate/HASH/out/it-… → target/debug
-    this.ancestors().nth(5).expect("a target folder").to_owned()
 }

@@ -13,6 +13,7 @@ use std::process::{Child, Command, Stdio};
 
 use axum::Router;
 use hookgate_probe::{Outcome, Report, Scenario, Surroundings, Trouble};
+use hookgate_testkit::build_folder;
 use tokio::net::TcpListener;
 
 /// Serves a router until the test ends. Returns its URL.
@@ -55,14 +56,7 @@ pub(crate) fn folder(example: &str) -> PathBuf {
 
 /// Returns the path of an example's binary, which `cargo test -p hookgate-probe` builds.
 pub(crate) fn program(example: &str) -> PathBuf {
-    let this = std::env::current_exe().expect("this program");
-    // The test binary is in `target/debug/build/PACKAGE/HASH/out`, and the examples are in `target/debug/examples`.
-    let program = this
-        .ancestors()
-        .nth(5)
-        .expect("a target folder")
-        .join("examples")
-        .join(example);
+    let program = build_folder().join("examples").join(example);
     assert!(
         program.exists(),
         "run `cargo test -p hookgate-probe`, which builds {}",

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use crate::build_folder;
+
 /// A migrated database has timestamps, and partitions for the next days. Tests expect these to be recent.
 const MAX_AGE: Duration = Duration::from_secs(20 * 60);
 
@@ -45,10 +47,7 @@ fn location() -> Option<PathBuf> {
     }
 
     let user = rustix::process::geteuid().as_raw();
-    let program = std::env::current_exe().ok()?;
-    // Each test program has a folder of its own: target/debug/build/PACKAGE/HASH/out.
-    let build_folder = program.ancestors().nth(5)?;
-    Some(build_folder.join(format!("test-cluster-{user}.tar")))
+    Some(build_folder().join(format!("test-cluster-{user}.tar")))
 }
 
 /// A change to the migrations rebuilds this program, which makes it newer than the snapshot.
