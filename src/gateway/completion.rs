@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use hookgate_base::intervals::scaled;
 use hookgate_base::{Stage, with_causes};
 use hookgate_config::Settings;
 use hookgate_config_history::FileSettings;
@@ -107,7 +108,7 @@ impl Completion {
             ..
         } = &*self.process;
         loop {
-            tokio::time::sleep(RESTORE_COUNTER_INTERVAL).await;
+            tokio::time::sleep(scaled(RESTORE_COUNTER_INTERVAL)).await;
             let counter = wake
                 .poller
                 .piggyback_or_run(operator, || continuity.increment_statement())

@@ -8,6 +8,7 @@ use std::num::NonZeroU32;
 use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 
+use chrono::TimeDelta;
 use tokio::runtime::{Handle, Id};
 
 use crate::locked;
@@ -26,6 +27,11 @@ static RUNTIME_SPEEDUPS: Mutex<Vec<(Id, NonZeroU32)>> = Mutex::new(Vec::new());
 /// Returns `interval`, divided by the current [`speedup`].
 pub fn scaled(interval: Duration) -> Duration {
     interval / speedup().get()
+}
+
+/// [`scaled`] for an interval that is compared with timestamps.
+pub fn scaled_delta(interval: TimeDelta) -> TimeDelta {
+    interval / i32::try_from(speedup().get()).unwrap_or(i32::MAX)
 }
 
 /// The factor of the current runtime, or else of the process. It is 1 outside tests.

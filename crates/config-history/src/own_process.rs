@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use hookgate_base::intervals::scaled;
 use hookgate_base::supervisor::Supervisor;
 use hookgate_config::{Guards, ProcessRole, Retention};
 use hookgate_providers::Provider;
@@ -286,10 +287,8 @@ impl OwnProcess {
     }
 
     async fn send_heartbeats(self: Arc<Self>, poller: Poller) {
-        let mut tick = tokio::time::interval_at(
-            tokio::time::Instant::now() + HEARTBEAT_INTERVAL,
-            HEARTBEAT_INTERVAL,
-        );
+        let period = scaled(HEARTBEAT_INTERVAL);
+        let mut tick = tokio::time::interval_at(tokio::time::Instant::now() + period, period);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tick.tick().await;

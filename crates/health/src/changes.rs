@@ -14,7 +14,7 @@ use hookgate_store::database::{
 };
 use hookgate_store::sql::config::processes::RUNNING;
 use hookgate_store::sql::queue::scan_cache::{QUEUE_VERSION, ScanCache};
-use hookgate_store::sql::queue::workers;
+use hookgate_store::sql::queue::{unserved, workers};
 use hookgate_store::sql::search::MAX_EXAMINED_ROWS;
 use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgPool};
@@ -86,6 +86,7 @@ impl ChangeDetector {
             for_alerts = purpose == Purpose::Alerts,
             for_gauges = purpose == Purpose::Gauges,
             running = RUNNING,
+            unserved_cutoff = unserved::cutoff_sql(),
             queue_version = QUEUE_VERSION,
             max_examined_rows = MAX_EXAMINED_ROWS,
             count_workers = workers::count_alive_sql(&lease.as_millis().to_string()),

@@ -57,7 +57,7 @@ select has_jobs, last_died_at is not null as has_dead_jobs, {queue_version} as q
         array(select xmin from hookgate.endpoint_changes),
         array(select xmin from hookgate.announced_limits),
         array(select xmin from hookgate.sources where template is null),
-        array(select (xmin, unserved_since < now() - interval '1 minute') from hookgate.handlers),
+        array(select (xmin, unserved_since < {unserved_cutoff}) from hookgate.handlers),
         array(select id from hookgate.selection_gaps where ended_at < now() - interval '1 minute'),
         (select count(*) from hookgate.missed_jobs where closed_at is null),
 

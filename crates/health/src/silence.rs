@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use chrono::Utc;
+use hookgate_base::intervals::scaled;
 use hookgate_receive::rejected::release::Receiving;
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::outage;
@@ -36,7 +37,7 @@ pub(crate) async fn track(pool: &PgPool, receiving: &Receiving) {
         if result.is_ok() {
             stored = activity;
         }
-        tokio::time::sleep(WRITE_INTERVAL).await;
+        tokio::time::sleep(scaled(WRITE_INTERVAL)).await;
     }
 }
 

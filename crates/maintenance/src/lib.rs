@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hookgate_base::Startup;
+use hookgate_base::intervals::scaled;
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::supervisor::Supervisor;
 use hookgate_deliver::recovery::rescue::{self, Contact};
@@ -93,7 +94,8 @@ pub fn start_job_recovery(
         },
     );
     tasks.spawn_after_startup("approval_expiry", &state, |(pool, poller)| async move {
-        every(EXPIRE, (&poller, &[WorkFlag::ExpiredHolds]), "held", || {
+        let period = scaled(EXPIRE);
+        every(period, (&poller, &[WorkFlag::ExpiredHolds]), "held", || {
             hookgate_operations::approval::expire(&pool)
         })
         .await;

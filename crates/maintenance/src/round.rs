@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use hookgate_base::intervals::scaled;
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_config::Retention;
@@ -142,7 +143,7 @@ pub(super) async fn run_forever(
     retention_changed: &Notify,
     (has_archive, archiving_due): (bool, &Notify),
 ) {
-    let mut tick = interval(ROUND_INTERVAL);
+    let mut tick = interval(scaled(ROUND_INTERVAL));
     let mut rows = ExpiredRows::default();
     let mut removed = RemovedSources::default();
     let mut kept = kept_days::KeptDays::default();

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use hookgate_base::intervals::scaled;
 use hookgate_base::locked;
 use http::StatusCode;
 
@@ -78,7 +79,7 @@ impl Breaker {
         streak.failures = streak.failures.saturating_add(1);
         streak.last_failure = failure;
         streak.failed_at = now;
-        streak.paused_until = now + PAUSE;
+        streak.paused_until = now + scaled(PAUSE);
 
         streak.routes.retain(|failed| failed != route);
         streak.routes.push_front(route.to_owned());
@@ -107,8 +108,10 @@ impl Breaker {
             return Admission::Reject;
         }
 
-        streak.paused_until = now + PAUSE;
-        if streak.last_failure == Failure::Unavailable && now < streak.failed_at + MAX_PROBING {
+        streak.paused_until = now + scaled(PAUSE);
+        if streak.last_failure == Failure::Unavailable
+            && now < streak.failed_at + scaled(MAX_PROBING)
+        {
             Admission::ProbeFirst
         } else {
             Admission::Send

@@ -17,6 +17,7 @@ use crate::api::client::RateLimits;
 use crate::sql::sources::{self, Claim};
 use crate::target::Target;
 use crate::turn;
+use hookgate_base::intervals::scaled;
 use hookgate_base::locked;
 use hookgate_base::outbound::Resolver;
 use hookgate_config::{ProcessRole, RepairSettings, Settings, SourceSettings, declared_name};
@@ -211,7 +212,7 @@ impl Scheduler {
                     + if postponed.is_ok_and(|rows| rows > 0) {
                         POLL
                     } else {
-                        ORPHANS_EVERY
+                        scaled(ORPHANS_EVERY)
                     };
             }
             if !has_none_due && turns.len() < TURNS && !self.targets.load().is_empty() {

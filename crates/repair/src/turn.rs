@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
+use hookgate_base::intervals::scaled;
 use hookgate_store::database::{begin, with_timeout, without_rows};
 use hookgate_store::lease::Lease;
 use hookgate_store::outage;
@@ -159,7 +160,7 @@ impl<'a> Turn<'a> {
                 Some(wait) if wait <= RESEND_TIMEOUT && began.elapsed() < MAX_TURN_DURATION => {
                     tokio::time::sleep(wait.min(TICK)).await;
                 }
-                wait => return Ok(wait.map(|wait| wait.min(RECHECK_INTERVAL))),
+                wait => return Ok(wait.map(|wait| wait.min(scaled(RECHECK_INTERVAL)))),
             }
         }
     }
@@ -209,7 +210,9 @@ impl<'a> Turn<'a> {
                 let failures = source_state.failures;
                 let (first, quiet) = match &turn_error {
                     TurnError::Api(error) => (FIRST_WAIT, error.retry_after()),
-                    TurnError::Unreached(error) => (FIRST_WAIT_UNREACHED, error.retry_after()),
+                    TurnError::Unreached(error) => {
+                        (scaled(FIRST_WAIT_UNREACHED), error.retry_after())
+                    }
                     _ => (FIRST_WAIT, None),
                 };
                 let wait = backoff(first, failures, self.target.repair.every);

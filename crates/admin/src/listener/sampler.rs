@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use hookgate_api::Operator;
 use hookgate_base::Startup;
+use hookgate_base::intervals::scaled;
 use hookgate_config::findings::IncidentKind;
 use hookgate_health::changes::{ChangeDetector, Purpose};
 use hookgate_operations::deliveries::api::JobState;
@@ -39,7 +40,7 @@ pub async fn sample_forever(operator: Arc<Operator>, shutdown: CancellationToken
     let mut tables = BackgroundCheck::default();
     let mut exposure = ExposureCheck::default();
     let mut changes = ChangeDetector::new(Purpose::Gauges, operator.lease);
-    let mut tick = tokio::time::interval(SAMPLE_INTERVAL);
+    let mut tick = tokio::time::interval(scaled(SAMPLE_INTERVAL));
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     while shutdown.run_until_cancelled(tick.tick()).await.is_some() {
         let sampled = sampler.sample(&operator, &mut changes).await;
@@ -62,7 +63,7 @@ pub async fn sample_forever(operator: Arc<Operator>, shutdown: CancellationToken
 
 /// Counts the reads that are missed while the start waits for the database, so that alerts fire as in any outage.
 pub async fn miss_samples(operator: Arc<Operator>, startup: Startup) {
-    while tokio::time::timeout(SAMPLE_INTERVAL, startup.completed())
+    while tokio::time::timeout(scaled(SAMPLE_INTERVAL), startup.completed())
         .await
         .is_err()
     {

@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use hookgate_api::Operator;
 use hookgate_api::configured::{BackfillOptions, TableAccess};
 use hookgate_base::counted;
+use hookgate_base::intervals::scaled;
 use hookgate_base::state_table::Inspection;
 use hookgate_health::findings::sources_rejecting_webhooks;
 use hookgate_repair::backfill;
@@ -38,7 +39,7 @@ impl BackgroundCheck {
         let forwards: Vec<String> = settings.configured.backfills.keys().cloned().collect();
         let is_too_soon = self
             .checked_at
-            .is_some_and(|at| at.elapsed() < MIN_CHECK_INTERVAL);
+            .is_some_and(|at| at.elapsed() < scaled(MIN_CHECK_INTERVAL));
         if forwards.is_empty() || is_too_soon {
             return Ok(());
         }

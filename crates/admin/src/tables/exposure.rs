@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use hookgate_api::Operator;
 use hookgate_api::settings::Settings;
+use hookgate_base::intervals::scaled;
 use hookgate_store::database::single;
 use hookgate_store::sql::admin::notices;
 use hookgate_store::sql::tables::exposure::{self, Exposed};
@@ -54,7 +55,7 @@ impl ExposureCheck {
                 notices::record(&mut conn, notices::EXPOSED, about, &describe(exposed)).await?;
                 self.last = Some((
                     Arc::clone(&settings),
-                    Instant::now() + INTERVAL_WHILE_EXPOSED,
+                    Instant::now() + scaled(INTERVAL_WHILE_EXPOSED),
                 ));
             }
         }

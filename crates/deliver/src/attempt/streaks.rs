@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use hookgate_base::intervals::scaled;
 use hookgate_base::locked;
 use hookgate_store::database::{query, with_timeout};
 use hookgate_store::outage;
@@ -70,7 +71,7 @@ pub async fn store_streaks(worker: Arc<Worker>, pool: PgPool) {
     loop {
         worker.streaks.first_change.notified().await;
         flush_streaks(&worker, &pool).await;
-        tokio::time::sleep(WRITE_INTERVAL).await;
+        tokio::time::sleep(scaled(WRITE_INTERVAL)).await;
     }
 }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
+use hookgate_base::intervals::{scaled, scaled_delta};
 use hookgate_base::locked;
 use hookgate_store::breaker::Availability;
 use hookgate_store::database::{query, with_timeout};
@@ -71,7 +72,7 @@ impl Outages {
 
     /// Notes a job's success. A job that failed only for a moment says nothing about the others.
     pub(crate) fn record_success(&self, handler: &Arc<str>, job: &Job) {
-        if job.failures == 0 || job.failing_ms < Some(DOWN_AFTER.num_milliseconds()) {
+        if job.failures == 0 || job.failing_ms < Some(scaled_delta(DOWN_AFTER).num_milliseconds()) {
             return;
         }
 
@@ -112,7 +113,8 @@ pub async fn watch_outages(worker: Arc<Worker>) {
     let mut tested_at = HashMap::new();
     loop {
         let longest = worker.breakers.longest();
-        let interval = (longest / 4).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
+        let max_interval = scaled(MAX_CHECK_INTERVAL).max(MIN_CHECK_INTERVAL);
+        let interval = (longest / 4).clamp(MIN_CHECK_INTERVAL, max_interval);
 
         // A test is made at the last check before `breaker.longest` is over.
         let test_interval = longest.saturating_sub(interval);

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::intervals::scaled_delta;
 use hookgate_config::findings::{IncidentKind, kinds};
 use hookgate_store::handler_state::outage::RESOLVE_AFTER;
 use serde::{Deserialize, Serialize};
@@ -94,7 +95,7 @@ impl Cause {
             .declaration
             .and_then(|kind| kind.event_after)
             .unwrap_or_default();
-        if !finding.is_event || now - self.since < TimeDelta::seconds(delay) {
+        if !finding.is_event || now - self.since < scaled_delta(TimeDelta::seconds(delay)) {
             return false;
         }
         let is_due = self
@@ -116,7 +117,7 @@ impl Cause {
         } else {
             CLEAR_FOREIGN_AFTER
         };
-        poll.now - *self.absent_since.get_or_insert(poll.now) >= required
+        poll.now - *self.absent_since.get_or_insert(poll.now) >= scaled_delta(required)
     }
 }
 

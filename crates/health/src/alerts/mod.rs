@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, join_all};
+use hookgate_base::intervals::scaled;
 use hookgate_base::supervisor::Supervisor;
 use hookgate_config::builtin_source::SOURCE;
 use hookgate_config::findings::kinds;
@@ -116,10 +117,11 @@ impl Monitor {
                 hookgate_store::outage::record_result("incidents", &self.poll(&mut pending).await);
             }
             if std::mem::take(&mut pending.is_clearing) {
-                tokio::time::sleep(lifecycle::CLEAR_AFTER.to_std().unwrap_or_default()).await;
+                let pause = lifecycle::CLEAR_AFTER.to_std().unwrap_or_default();
+                tokio::time::sleep(scaled(pause)).await;
             } else {
                 self.poller
-                    .wait_for_next_run(&[WorkFlag::Alerts], began, POLL_INTERVAL)
+                    .wait_for_next_run(&[WorkFlag::Alerts], began, scaled(POLL_INTERVAL))
                     .await;
             }
         }

@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::intervals::scaled;
 use hookgate_config::builtin_source::SOURCE;
 use hookgate_config::findings::{IncidentKind, kinds};
 use hookgate_store::database::{Pools, begin, single, with_poll_timeout};
@@ -48,12 +49,8 @@ struct Outage {
 
 /// An outage shorter than this, such as a restart, causes no alert.
 fn min_duration() -> Duration {
-    Duration::from_secs(
-        kinds::NOT_STORING
-            .event_after
-            .unwrap_or_default()
-            .unsigned_abs(),
-    )
+    let seconds = kinds::NOT_STORING.event_after.unwrap_or_default();
+    scaled(Duration::from_secs(seconds.unsigned_abs()))
 }
 
 impl Monitor {
@@ -153,7 +150,7 @@ impl Monitor {
             .alert
             .get_or_insert_with(|| Alert::trigger(&outage.record, &outage.cause, true, Utc::now()));
         let is_delivered = direct::send(alert, &forwards).await;
-        outage.send_at = (!is_delivered).then(|| Instant::now() + RESEND_INTERVAL);
+        outage.send_at = (!is_delivered).then(|| Instant::now() + scaled(RESEND_INTERVAL));
     }
 
     async fn resolve(&self, outage: &Outage, ended_before: DateTime<Utc>) -> sqlx::Result<()> {

@@ -108,8 +108,8 @@ pub(super) async fn stale_heartbeat(
     age: Duration,
 ) -> sqlx::Result<Option<DateTime<Utc>>> {
     sql!(
-        "select max(seen_at) from hookgate.processes having max(seen_at) < now() - $1",
-        age
+        "select max(seen_at) from hookgate.processes having max(seen_at) < now() - $1 * interval '1 second'",
+        age.as_secs_f64()
     )
     .optional_value(conn)
     .await

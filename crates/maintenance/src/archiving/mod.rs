@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use chrono::{NaiveDate, TimeDelta};
 use hookgate_base::counted;
+use hookgate_base::intervals::scaled;
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::sqlstate::is_transient_error;
 use hookgate_config::RetentionClass;
@@ -74,7 +75,9 @@ pub(super) async fn run_forever(
             match taken {
                 // Whoever has the lease may be gone, as after a restart.
                 Ok(None) if archive.is_some() => tokio::time::sleep(lease_time / 2).await,
-                Err(error) if is_transient_error(&error) => tokio::time::sleep(RETRY_DELAY).await,
+                Err(error) if is_transient_error(&error) => {
+                    tokio::time::sleep(scaled(RETRY_DELAY)).await;
+                }
                 taken => break taken.ok().flatten(),
             }
         };
@@ -104,7 +107,9 @@ pub(super) async fn run_forever(
             )
             .await
             {
-                Err(error) if is_transient_error(&error) => tokio::time::sleep(RETRY_DELAY).await,
+                Err(error) if is_transient_error(&error) => {
+                    tokio::time::sleep(scaled(RETRY_DELAY)).await;
+                }
                 released => break released,
             }
         };
@@ -117,7 +122,7 @@ pub(super) async fn run_forever(
         let was_interrupted = pass.database_error(&days).is_some_and(is_transient_error);
         pass.report(&days).await;
         if was_interrupted {
-            tokio::time::sleep(RETRY_DELAY).await;
+            tokio::time::sleep(scaled(RETRY_DELAY)).await;
             due.notify_one();
         }
     }

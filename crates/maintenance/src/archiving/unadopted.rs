@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
 use hookgate_base::counted;
+use hookgate_base::intervals::scaled;
 use hookgate_store::database::query;
 use sqlx::PgPool;
 use tokio::time::{Instant, sleep, timeout};
@@ -33,14 +34,14 @@ pub(crate) async fn watch(pool: &PgPool, archive: Option<&Archive>) {
             // Writing to the archive reports a bucket that fails.
             Ok(Err(error)) => {
                 tracing::debug!(%error, "archive.not_surveyed");
-                sleep(RETRY_DELAY).await;
+                sleep(scaled(RETRY_DELAY)).await;
                 continue;
             }
             Err(_) => false,
         };
 
         while Instant::now() < due {
-            sleep(RETRY_DELAY).await;
+            sleep(scaled(RETRY_DELAY)).await;
             if has_found && is_withdrawn(pool).await {
                 break;
             }

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use hookgate_base::intervals::scaled;
+
 use super::examine::{CONTENT, probe_name};
 use super::{Bucket, BucketError};
 
@@ -31,7 +33,7 @@ impl Probe {
 
     /// How long to wait before the next check.
     pub fn pause(&self) -> Duration {
-        self.pause
+        scaled(self.pause)
     }
 
     /// Lists, writes, reads and deletes, and then makes the `whole` examination if asked. A store that was well and is

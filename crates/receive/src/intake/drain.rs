@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_base::intervals::scaled;
 use hookgate_store::database::query;
 use hookgate_store::sql::requests::missing;
 use hookgate_store::sql::retention::{erase, partitions};
@@ -106,7 +107,8 @@ impl Drain {
             Ok(is_clean) => is_clean,
             Err(error) => {
                 tracing::warn!(%error, "intake.scrub_failed: recorded requests stay readable in the intake log's file for now");
-                let _ = tokio::time::timeout(DELETE_RETRY_DELAY, self.appended.notified()).await;
+                let _ = tokio::time::timeout(scaled(DELETE_RETRY_DELAY), self.appended.notified())
+                    .await;
                 false
             }
         }
@@ -122,7 +124,7 @@ impl Drain {
             return None;
         }
         // If recorded entries could not be deleted from the log, wake up after `DELETE_RETRY_DELAY` to try again.
-        let again = after.map_or(Duration::MAX, |_| DELETE_RETRY_DELAY);
+        let again = after.map_or(Duration::MAX, |_| scaled(DELETE_RETRY_DELAY));
         let _ = tokio::time::timeout(again, self.appended.notified()).await;
         after
     }

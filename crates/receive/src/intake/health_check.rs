@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use hookgate_base::intervals::scaled;
 use tokio::time::{sleep, timeout};
 
 use super::counts::Counts;
@@ -15,7 +16,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Runs until the future is dropped.
 pub(super) async fn run(log: &Local, counts: &Counts) {
     loop {
-        sleep(CHECK_INTERVAL).await;
+        sleep(scaled(CHECK_INTERVAL)).await;
         let mut probe = std::pin::pin!(log.probe());
         let probed = match timeout(CHECK_TIMEOUT, &mut probe).await {
             Ok(probed) => probed,

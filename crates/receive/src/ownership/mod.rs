@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_base::intervals::scaled;
 use hookgate_net::bucket::{BucketError, OwnershipStatus};
 use hookgate_store::database::{Continuity, Pools, acquire, query, with_poll_timeout};
 use hookgate_store::sql::system::restore_counters::{self, ServerRun};
@@ -216,7 +217,7 @@ impl Ownership {
             let pause = if matches!(*self.standing.borrow(), OwnershipStatus::Unknown(_)) {
                 UNKNOWN_POLL_INTERVAL
             } else {
-                POLL_INTERVAL
+                scaled(POLL_INTERVAL)
             };
 
             let _ = timeout(pause, self.continuity.moved(place.as_ref())).await;
@@ -278,7 +279,7 @@ impl Ownership {
             .map_or(since, |own| since.max(own.written_at));
         if place.is_none()
             && record.database.is_at(&self.addresses)
-            && renewed_at.elapsed() >= POLL_INTERVAL
+            && renewed_at.elapsed() >= scaled(POLL_INTERVAL)
         {
             let beat = Uuid::new_v4();
             state.offline_heartbeat = Some(OfflineHeartbeat {
@@ -299,7 +300,7 @@ impl Ownership {
         // A gateway with another address must not spool while the owner's gateways are running. Once they have stopped
         // it may, because it could be their successor with a new `database.url`.
         if !state.has_connected && !record.database.is_at(&self.addresses) {
-            if record.has_left || since.elapsed() >= HEARTBEAT_TIMEOUT {
+            if record.has_left || since.elapsed() >= scaled(HEARTBEAT_TIMEOUT) {
                 self.standing.send_replace(OwnershipStatus::Unknown(None));
             } else if observation.has_changed {
                 self.mark_foreign(state, &describe(&record.database));
@@ -332,7 +333,7 @@ impl Ownership {
         let silence = if matches!(location, Location::Folder(_)) {
             Duration::ZERO
         } else {
-            HEARTBEAT_TIMEOUT
+            scaled(HEARTBEAT_TIMEOUT)
         };
 
         let evidence = Evidence {
@@ -352,7 +353,7 @@ impl Ownership {
             }
             Decision::Wait
                 if state.waits_since.get_or_insert_with(Instant::now).elapsed()
-                    < MAX_TAKEOVER_WAIT =>
+                    < scaled(MAX_TAKEOVER_WAIT) =>
             {
                 state.held = None;
                 self.standing.send_replace(OwnershipStatus::Unknown(None));

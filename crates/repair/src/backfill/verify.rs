@@ -7,6 +7,7 @@
 //! - The key belongs to the account that the table's rows came from, or Stripe lists the deletion's event.
 
 use chrono::TimeDelta;
+use hookgate_base::intervals::scaled_delta;
 use hookgate_base::objects::{FetchErrorKind, Fetched, ObjectRef, Priority, ReadInterval, stripe};
 use hookgate_base::state_table::{
     ApiState, Revision, RowKey, TableError, UnsyncedRow, WriteOutcome,
@@ -187,7 +188,8 @@ pub(super) async fn retrieve_row(
     row: &UnsyncedRow,
 ) -> Result<Lookup, StepError> {
     let now = context.table.now().await.map_err(StepError::Table)?;
-    let remaining_lag = (row.synced_at + MAX_API_LAG - now).min(MAX_API_LAG);
+    let max_lag = scaled_delta(MAX_API_LAG);
+    let remaining_lag = (row.synced_at + max_lag - now).min(max_lag);
 
     let lookup = retrieve(context, account, kind, &row.id).await?;
     match (&lookup, remaining_lag.to_std()) {

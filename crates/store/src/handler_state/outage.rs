@@ -14,6 +14,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::intervals::scaled_delta;
 use serde::Deserialize;
 use uuid::Uuid;
 
@@ -176,7 +177,7 @@ impl Observation {
         } else {
             DOWN_AFTER
         };
-        if lasted < limit {
+        if lasted < scaled_delta(limit) {
             return None;
         }
 
@@ -186,9 +187,9 @@ impl Observation {
             .map(|(at, _)| at)
             .max(self.recovered_at());
         let down_at = first_failure.filter(|at| Some(*at) >= self.succeeded_at);
-        let is_crash_loop = self.recovered_at() > Some(since - RESOLVE_AFTER)
+        let is_crash_loop = self.recovered_at() > Some(since - scaled_delta(RESOLVE_AFTER))
             || self.had_incident_just_before(since);
-        let is_long = lasted >= INCIDENT_AFTER || is_crash_loop;
+        let is_long = lasted >= scaled_delta(INCIDENT_AFTER) || is_crash_loop;
         Some(Outage {
             down_at: open.map_or(down_at.unwrap_or(since).min(since), |it| it.down_at),
             recovered_at: None,
@@ -199,7 +200,7 @@ impl Observation {
     }
 
     fn had_incident_just_before(&self, time: DateTime<Utc>) -> bool {
-        self.incident_recovered_at > Some(time - RESOLVE_AFTER)
+        self.incident_recovered_at > Some(time - scaled_delta(RESOLVE_AFTER))
     }
 
     /// Whether each event fails like a bad event of its type that is left from an incident, and keeps that open.

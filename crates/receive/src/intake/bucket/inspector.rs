@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::intervals::scaled;
 use hookgate_base::sealing::DataKeys;
 use hookgate_net::bucket::Bucket;
 use hookgate_telemetry as telemetry;
@@ -159,7 +160,7 @@ impl Inspector {
                 own.as_ref().is_some_and(|own| own.fault().is_some()),
             );
             self.latest.send_replace(result);
-            let _ = timeout(POLL_INTERVAL, self.wanted.notified()).await;
+            let _ = timeout(scaled(POLL_INTERVAL), self.wanted.notified()).await;
         }
     }
 }

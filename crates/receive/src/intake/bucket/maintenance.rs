@@ -8,6 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_base::intervals::scaled;
 use hookgate_net::bucket::Listed;
 
 use super::lister::MAX_OBJECT_BYTES;
@@ -57,7 +58,7 @@ impl Maintenance {
                 }
                 Err(Interruption::Database | Interruption::LeftToOthers) => RETRY_DELAY,
             };
-            let _ = tokio::time::timeout(pause, self.log.wake_maintenance.notified()).await;
+            let _ = tokio::time::timeout(scaled(pause), self.log.wake_maintenance.notified()).await;
         }
     }
 

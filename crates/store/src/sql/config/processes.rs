@@ -1,6 +1,9 @@
 //! Queries for the table `processes`, which lists the running processes of every role, and says whether their files
 //! are active.
 
+use std::time::Duration;
+
+use hookgate_base::intervals::scaled;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
@@ -156,10 +159,11 @@ pub async fn unclaimed(
           where not exists (select from claimed where mark = w.setting)
             and not exists (select from claimed where mark = w.name and is_above)
             and not exists (select from hookgate.configuration
-                             where declared_at > clock_timestamp() - interval '15 seconds'
+                             where declared_at > clock_timestamp() - $4 * interval '1 second'
                                and declared not in (select fingerprint from running))"
     );
-    sql!(AssertSqlSafe(query), id, settings, names)
+    let startup_seconds = scaled(Duration::from_secs(15)).as_secs_f64();
+    sql!(AssertSqlSafe(query), id, settings, names, startup_seconds)
         .values(conn)
         .await
 }

@@ -1,7 +1,9 @@
 //! Queries for the tables `proxies`, which has each proxy's active guards, and `proxy_faults`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use hookgate_base::intervals::scaled;
 use hookgate_config::Guards;
 use sqlx::PgConnection;
 use sqlx::types::Json;
@@ -70,10 +72,11 @@ pub async fn record_fault(
 pub async fn faults(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, String, i64)>> {
     let query = "\
          select proxy, why, extract(epoch from clock_timestamp() - seen_at)::bigint from hookgate.proxy_faults
-          where seen_at > now() - interval '1 minute'
-             or seen_at > now() - interval '1 hour' and seen_at > since + interval '2 minutes'
+          where seen_at > now() - $1 * interval '1 second'
+             or seen_at > now() - interval '1 hour' and seen_at > since + 2 * $1 * interval '1 second'
           order by proxy";
-    sql!(query).all(conn).await
+    let minute = scaled(Duration::from_secs(60));
+    sql!(query, minute.as_secs_f64()).all(conn).await
 }
 
 /// The proxies whose database may have lost commits in the last day. The tools of a source are not included.

@@ -2,6 +2,7 @@
 //! stored in its row of `streaks`.
 
 use chrono::{DateTime, Utc};
+use hookgate_base::intervals::scaled_delta;
 use sqlx::postgres::PgRow;
 use sqlx::types::Json;
 use sqlx::{FromRow, PgConnection, Row};
@@ -102,7 +103,7 @@ pub async fn retry_few(
         handler: &observed.handler,
         is_few: true,
         failed_from: observed.succeeded_at.unwrap_or(DateTime::UNIX_EPOCH),
-        failed_until: Some(observed.now - DOWN_AFTER),
+        failed_until: Some(observed.now - scaled_delta(DOWN_AFTER)),
         resets_backoff: false,
         max_jobs: max_jobs.min(MAX_RETRIED_JOBS),
         owner,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::intervals::scaled;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use crate::sql::sql;
@@ -19,10 +20,16 @@ const IS_SERVED: &str = "\
      or h.name in (select unnest(w.handlers) from hookgate.workers w
                     where coalesce(w.leased_until, w.heartbeat_at + $1 * interval '1 millisecond') >= clock_timestamp())";
 
+/// SQL expression: the time [`GRACE_PERIOD`] ago.
+pub fn cutoff_sql() -> String {
+    let seconds = scaled(GRACE_PERIOD).as_secs();
+    format!("now() - interval '{seconds} seconds'")
+}
+
 /// SQL condition: the handler `h` has had no worker for longer than [`GRACE_PERIOD`]. It reads the heartbeats too, because
 /// [`record`] clears `unserved_since` only some time after a worker has returned.
 pub fn is_unserved_sql() -> String {
-    let cutoff = format!("now() - interval '{} seconds'", GRACE_PERIOD.as_secs());
+    let cutoff = cutoff_sql();
     format!(
         "h.unserved_since < {cutoff}
          and h.name not in (select unnest(w.handlers) from hookgate.workers w where w.heartbeat_at > {cutoff})"
