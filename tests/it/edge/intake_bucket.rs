@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::intake::{Log, Site, assert_spooled, event, ran_as_sent};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{GatewayResponse, gateway_builder};
+use crate::support::gateway::{GatewayResponse, gateway_builder, shorten_intervals};
 use crate::support::metric::{counter, counting};
 use crate::support::operator::get;
 use crate::support::pgbouncer;
@@ -251,6 +251,7 @@ async fn concurrent_requests_share_bucket_objects_and_any_gateway_can_count_them
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn an_object_that_cannot_be_deleted_does_not_block_the_drain_and_is_deleted_later() {
+    shorten_intervals();
     let site = Site::with(Log::Bucket).await;
     let gateway = site.start("", Vec::new()).await;
     site.s3().fault(|request| {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::intake::{Log, SEALING_KEY, Site, assert_spooled, event};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{STRIPE_SECRET, client, start};
+use crate::support::gateway::{STRIPE_SECRET, client, shorten_intervals, start};
 use crate::support::operator::{erase, get, post};
 use crate::support::rows::count;
 use crate::support::work::execute;
@@ -155,6 +155,7 @@ async fn an_operator_only_process_shows_the_bucket_backlog_during_a_database_out
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_gateway_is_ready_while_either_the_database_or_the_bucket_is_available() {
+    shorten_intervals();
     let site = Site::with(Log::Bucket).await;
     let gateway = site.start("", Vec::new()).await;
     site.s3().stop();

@@ -9,7 +9,7 @@ use super::intake::{Log, Site, SmallDisk, assert_spooled};
 use super::intake_bucket::send;
 use super::intake_operators::{OPERATOR, finding, is_ready};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, gateway_builder};
+use crate::support::gateway::{enable_housekeeping, gateway_builder, shorten_intervals};
 use crate::support::operator::get;
 use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
@@ -82,6 +82,7 @@ async fn a_bucket_that_stops_writing_reading_or_deleting_causes_an_alert_before_
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_failing_intake_disk_is_reported_and_readiness_then_depends_on_the_database() {
+    shorten_intervals();
     let site = Site::new().await;
     let disk = SmallDisk::at(&site.folder);
     let gateway = site.start("", Vec::new()).await;

@@ -17,7 +17,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::gateway::{GITHUB_SECRET, Signed};
+use crate::support::gateway::{GITHUB_SECRET, Signed, speedup_environment};
 use crate::support::postgres::TestDatabase;
 
 const SHOP: &str = "[source.shop]\nprovider = 'github'\nsecrets = [{ env = 'SECRET' }]\n";
@@ -65,6 +65,7 @@ impl ConfigFolder {
             .env("URL", &self.url)
             .env("SECRET", GITHUB_SECRET)
             .env("HOOKGATE_TOKEN", TOKEN)
+            .envs(speedup_environment())
             .stdin(Stdio::null());
         command
     }

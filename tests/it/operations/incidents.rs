@@ -25,7 +25,7 @@ use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{
-    STRIPE_SECRET, Signed, enable_housekeeping, gateway_builder, start, toml,
+    STRIPE_SECRET, Signed, enable_housekeeping, gateway_builder, shorten_intervals, start, toml,
 };
 use crate::support::postgres::database;
 use crate::support::recording_handler::recording_handler;
@@ -96,6 +96,7 @@ async fn incident_types(pool: &PgPool) -> BTreeSet<String> {
 
 #[tokio::test]
 async fn a_burst_of_rejected_requests_sends_one_alert_across_gateways() {
+    shorten_intervals();
     let database = database().await;
     let pool = database.pool().await;
     let mut destination = Destination::answering(&[]).await;
@@ -141,6 +142,7 @@ async fn a_burst_of_rejected_requests_sends_one_alert_across_gateways() {
 
 #[tokio::test]
 async fn a_wrong_secret_is_alerted_at_a_source_with_little_traffic() {
+    shorten_intervals();
     let database = database().await;
     let pool = database.pool().await;
     let (reader, _runs) = recording_handler(on("hookgate", &["*"]).name("reader"));
@@ -161,6 +163,7 @@ async fn a_wrong_secret_is_alerted_at_a_source_with_little_traffic() {
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
 async fn alerts_are_created_only_for_handlers_that_explicitly_subscribe_to_them() {
+    shorten_intervals();
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(
@@ -191,6 +194,7 @@ async fn alerts_are_created_only_for_handlers_that_explicitly_subscribe_to_them(
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
 async fn a_dead_alert_job_does_not_trigger_another_alert() {
+    shorten_intervals();
     let database = database().await;
     let pool = database.pool().await;
     let (billing, mut calls) = controlled_handler(on("stripe", &["*"]).name("billing"));
@@ -322,6 +326,7 @@ fn documented_forwards() -> (&'static str, BTreeMap<String, String>) {
 
 #[tokio::test]
 async fn the_forwards_in_the_docs_send_an_alert_with_their_credentials() {
+    shorten_intervals();
     let database = database().await;
     let mut sink = Destination::answering(&[]).await;
     let (forwards, mut env) = documented_forwards();

@@ -7,6 +7,7 @@ mod going_live;
 use std::time::Duration;
 
 use hookgate::Running;
+use hookgate_base::intervals::scaled;
 use serde_json::{Value, json};
 use sqlx::PgPool;
 use tokio::process::Command;
@@ -14,7 +15,7 @@ use tokio::process::Command;
 use super::fixture::count;
 use crate::support::endpoints::start;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{client, enable_housekeeping};
+use crate::support::gateway::{client, enable_housekeeping, shorten_intervals};
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{FakeServer, Fault};
@@ -242,6 +243,7 @@ async fn a_new_table_is_no_incident_but_a_lost_one_is_until_it_is_backfilled() {
 #[ignore = "system: waits for background tasks"]
 async fn a_replaced_table_is_noticed_without_a_status_request() {
     enable_housekeeping();
+    shorten_intervals();
     let fixture = Fixture::new().await;
     fixture.create_customer("cus_1").await;
     fixture.run("backfill mirror").await;
@@ -257,6 +259,7 @@ async fn a_replaced_table_is_noticed_without_a_status_request() {
 #[ignore = "slow: .ci/long slow"]
 async fn an_emptied_table_is_noticed_while_the_health_checks_are_skipped() {
     enable_housekeeping();
+    shorten_intervals();
     let fixture = Fixture::new().await;
     // The row of the later event must be less than half of these.
     for id in ["cus_1", "cus_2", "cus_3"] {
@@ -266,7 +269,7 @@ async fn an_emptied_table_is_noticed_while_the_health_checks_are_skipped() {
     fixture.wait_for("caught_up", "last event applied").await;
 
     // After a few samples without a change, the health checks are skipped. A table is checked at most once a minute.
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    tokio::time::sleep(scaled(Duration::from_secs(60))).await;
     execute(&fixture.pool, "truncate public.objects").await;
     fixture.create_customer("cus_4").await;
 

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{SEALING, ask, at, finds, has, live, send, server, start, tool};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, toml};
+use crate::support::gateway::{Signed, client, shorten_intervals, toml};
 use crate::support::ports::free_port;
 use crate::support::postgres::TestDatabase;
 use crate::support::postgres_clusters::PostgresClusters;
@@ -56,6 +56,7 @@ async fn take_over(gateway: &Running, plan: bool) -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_database_copy_does_not_use_the_buckets_until_an_operator_takes_them_over() {
+    shorten_intervals();
     let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let (proxy, through) = Proxy::before(&live(&site, port).await).await;
@@ -103,6 +104,7 @@ async fn a_database_copy_does_not_use_the_buckets_until_an_operator_takes_them_o
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_promoted_standby_counts_as_a_copy_while_the_primary_is_running() {
+    shorten_intervals();
     let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let real = owner(&site, port, &s3, &live(&site, port).await).await;

@@ -3,14 +3,17 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use hookgate::config::{Mode, Settings};
 use hookgate::{Builder, Gateway, Handler, Running};
+use hookgate_base::intervals::{SPEEDUP_VARIABLE, set_speedup, speedup};
 use hookgate_config::ProcessRole;
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use sha2::{Digest, Sha256};
+use tokio::runtime::Handle;
 
 use super::postgres::TestDatabase;
 
@@ -83,6 +86,18 @@ thread_local! {
 /// needs it too, because housekeeping also prepares the sessions for ingest and resizes the pools.
 pub fn enable_housekeeping() {
     HOUSEKEEPING.set(true);
+}
+
+/// Makes the fixed intervals of this test's gateways five times shorter from now on, such as the pause between two
+/// checks for alerts. Call it only in a test that waits for such an interval, because the extra runs cost processor time.
+pub fn shorten_intervals() {
+    const FACTOR: NonZeroU32 = NonZeroU32::new(5).unwrap();
+    set_speedup(&Handle::current(), FACTOR);
+}
+
+/// The environment that passes [`shorten_intervals`] on to a gateway in another process.
+pub fn speedup_environment() -> [(&'static str, String); 1] {
+    [(SPEEDUP_VARIABLE, speedup().to_string())]
 }
 
 /// A builder for a test's gateway. Housekeeping adds a quarter to the cost of a typical test, so it is off unless the test has

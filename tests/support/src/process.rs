@@ -12,7 +12,7 @@ use sqlx::PgPool;
 
 use super::built::example;
 use super::eventually::eventually;
-use super::gateway::{SHORT_LEASE, toml};
+use super::gateway::{SHORT_LEASE, speedup_environment, toml};
 use super::postgres::{TestDatabase, database, fresh_folder};
 use super::work::{execute, number};
 
@@ -65,6 +65,7 @@ impl Ledger {
                 "HOOKGATE__LOG__LEVEL",
                 "info,hookgate::telemetry::outage=debug",
             )
+            .envs(speedup_environment())
             .envs(settings.iter().copied())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

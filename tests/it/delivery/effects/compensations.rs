@@ -11,7 +11,9 @@ use serde_json::json;
 use super::bank::{Bank, bank};
 use super::deliver;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{client, config, enable_housekeeping, gateway_builder};
+use crate::support::gateway::{
+    client, config, enable_housekeeping, gateway_builder, shorten_intervals,
+};
 use crate::support::operator::erase;
 use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::rows::count;
@@ -341,6 +343,7 @@ async fn read(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
 
 #[tokio::test]
 async fn a_handler_that_may_have_to_undo_steps_is_retired_only_by_force() {
+    shorten_intervals();
     let (database, pool) = database_with_effects().await;
     let (bank, mut calls) = bank();
     let pager = on("hookgate", &["*"]).name("pager").run(read);

@@ -9,7 +9,7 @@ use super::routing::forward;
 use super::{GatewayProcess, SHOP};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, enable_housekeeping};
+use crate::support::gateway::{Signed, enable_housekeeping, shorten_intervals};
 use crate::support::postgres::{database, each_case, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::work::execute;
@@ -129,6 +129,7 @@ async fn after_a_release_crashes_the_newest_remaining_one_takes_over_and_catches
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_missed_event_delivered_by_a_replacement_handler_waits_for_an_operator() {
+    shorten_intervals();
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, stand_in) = (
         database.pool().await,
@@ -318,6 +319,7 @@ async fn events_without_a_readable_type_are_reported_until_they_are_replayed() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_rollback_extracts_event_types_again_and_runs_the_missed_events() {
+    shorten_intervals();
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, mut everything) = (database.pool().await, Destination::answering(&[]).await);
     let handlers = forward("app", "shop", "push", &destination.url())
@@ -563,6 +565,7 @@ async fn after_a_rollback_by_restart_missed_events_are_reported_until_replayed_o
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn a_lower_release_that_starts_alone_becomes_active_and_runs_missed_events() {
+    shorten_intervals();
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     GatewayProcess::start(&database, &file(2, "issues", "", &destination)).stop();

@@ -9,7 +9,7 @@ use super::outages::fail_for_twenty_minutes;
 use super::{incident_types, looked_again, pager, skip_alert_delays, skip_resolution_delays};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{Signed, shorten_intervals, start};
 use crate::support::operator::{command, get, post};
 use crate::support::postgres::database;
 use crate::support::rows::count;
@@ -90,6 +90,7 @@ async fn a_single_blocking_event_raises_one_alert_whose_command_skips_it() {
     let (exit, status) = command(&gateway, "status").await;
     assert_eq!(exit, Some(0), "a deploy may explain it so far: {status}");
 
+    shorten_intervals();
     pass_six_minutes(&pool).await;
     eventually("the alert", false, async || {
         skip_alert_delays(&pool).await;
@@ -184,6 +185,7 @@ async fn a_blocking_event_is_named_by_its_object_and_can_be_skipped_while_it_han
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocked_lanes_add_no_alert_to_an_outage() {
+    shorten_intervals();
     let database = database().await;
     let pool = database.pool().await;
     let (application, alerts) = (application().await, Destination::answering(&[]).await);
@@ -273,6 +275,7 @@ async fn an_incident_stays_open_if_only_one_of_two_blocking_events_is_skipped() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_alert_for_a_handler_whose_only_lane_is_blocked_has_the_skip_command() {
+    shorten_intervals();
     let database = database().await;
     let pool = database.pool().await;
     let (application, mut alerts) = (application().await, Destination::answering(&[]).await);

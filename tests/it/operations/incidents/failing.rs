@@ -8,7 +8,7 @@ use super::pager;
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, start};
+use crate::support::gateway::{Signed, client, shorten_intervals, start};
 use crate::support::postgres::database;
 use crate::support::recording_handler::failing_first;
 use crate::support::rows::count;
@@ -76,6 +76,7 @@ async fn forward(name: &str, status: u16, more: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kind_of_handler_failure_alerts_once_two_events_have_failed() {
+    shorten_intervals();
     let database = database().await;
     let pool = database.pool().await;
     let mut alerts = Destination::answering(&[]).await;
@@ -112,6 +113,7 @@ async fn every_kind_of_handler_failure_alerts_once_two_events_have_failed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn superseding_events_count_towards_a_failing_handler_but_blocked_ones_do_not() {
+    shorten_intervals();
     let database = database().await;
     let pool = database.pool().await;
     let config = forward("lane", 401, "order = 'lane'\nblock_for = '2h'").await

@@ -8,7 +8,7 @@ use super::outages::fail_for_twenty_minutes;
 use super::{incident_types, pager, skip_alert_delays};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{Signed, shorten_intervals, start};
 use crate::support::operator::get;
 use crate::support::postgres::database;
 use crate::support::scripted_server::ScriptedServer;
@@ -22,6 +22,7 @@ async fn reject(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_operators_see_what_an_application_or_a_handler_said() {
+    shorten_intervals();
     let database = database().await;
     let pool = database.pool().await;
     let mut alerts = Destination::answering(&[]).await;

@@ -10,7 +10,7 @@ use sqlx::PgPool;
 use super::pager;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{STRIPE_SECRET, Signed, gateway_builder, toml};
+use crate::support::gateway::{STRIPE_SECRET, Signed, gateway_builder, shorten_intervals, toml};
 use crate::support::operator::{command, get};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
@@ -47,6 +47,7 @@ async fn is_reported(gateway: &Running) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_webhook_at_any_gateway_ends_the_silence_even_without_alerts() {
+    shorten_intervals();
     let database = database().await;
     let pool = database.pool().await;
     let (one, other) = (start(&database, "").await, start(&database, "").await);
@@ -110,6 +111,7 @@ async fn a_webhook_just_before_a_reload_still_counts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_that_never_received_anything_is_alerted() {
+    shorten_intervals();
     let database = database().await;
     let pool = database.pool().await;
     let mut destination = Destination::answering(&[]).await;

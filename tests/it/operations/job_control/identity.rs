@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use super::{deliver, post};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{Signed, shorten_intervals, start};
 use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::work::{make_jobs_due, unfinished};
@@ -122,6 +122,7 @@ async fn a_former_name_keeps_the_keys_and_a_new_handler_of_that_name_gets_its_ow
 #[tokio::test]
 #[ignore = "system: waits for the settings of a stopped gateway to be reverted"]
 async fn a_gateway_takes_its_name_back_if_the_rollout_of_a_rename_fails() {
+    shorten_intervals();
     let database = database().await;
     let pool = database.pool().await;
     let mut app = Destination::answering(&[]).await;

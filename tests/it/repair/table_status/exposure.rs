@@ -3,7 +3,7 @@
 use super::{Fixture, status};
 use crate::repair::fixture::count;
 use crate::support::eventually::eventually;
-use crate::support::gateway::enable_housekeeping;
+use crate::support::gateway::{enable_housekeeping, shorten_intervals};
 use crate::support::postgres::use_fresh_databases;
 use crate::support::work::execute;
 
@@ -34,6 +34,7 @@ async fn a_new_table_is_closed_to_public_roles_only() {
 async fn an_open_table_its_views_and_the_guards_table_are_reported_until_they_are_closed() {
     use_fresh_databases();
     enable_housekeeping();
+    shorten_intervals();
     let fixture = Fixture::new().await;
     fixture.run("backfill mirror").await;
     execute(&fixture.pool, DEFAULT_GRANTS).await;
