@@ -7,7 +7,6 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
-use std::time::Duration;
 
 use hookgate_providers::Headers;
 use rustix::fs::OFlags;
@@ -19,13 +18,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::destination::Destination;
-use crate::support::eventually::eventually;
+use crate::support::eventually::{TIME_LIMIT, eventually};
 use crate::support::gateway::{Signed, client, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 use crate::support::work::{attempts, numbered_attempts};
-
-const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 /// Options for the `env` program that set how the gateway reacts to SIGHUP. Without them, the gateway would inherit the
 /// test process's setting.

@@ -10,11 +10,9 @@ use tokio::net::{TcpListener, UnixDatagram};
 use tokio::process::{Child, Command};
 
 use super::Outage;
-use crate::support::eventually::eventually;
+use crate::support::eventually::{TIME_LIMIT, eventually};
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::work::execute;
-
-const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 /// The program, under a service manager that the test plays.
 struct Service {

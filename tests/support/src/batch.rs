@@ -1,16 +1,12 @@
 //! Helpers that build batched webhook requests, and a handler that reports each event that it receives.
 
-use std::time::Duration;
-
 use hookgate::{Context, Handler, Named, Raw};
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::Value;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
+use super::eventually::TIME_LIMIT;
 use super::gateway::{GatewayResponse, client};
-
-/// The timeout for a handler call to start. Calls normally start much sooner.
-const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// A provider that puts many events in one request.
 #[derive(Debug, Clone, Copy)]

@@ -1,7 +1,6 @@
 //! A handler that the test controls step by step, so that no test has to wait for time to pass.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use hookgate::{Context, Handler, HandlerError, Named, Raw};
@@ -9,8 +8,7 @@ use sqlx::{AssertSqlSafe, Executor};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
-/// The timeout for a handler call to start. Calls normally start much sooner.
-const TIME_LIMIT: Duration = Duration::from_secs(20);
+use super::eventually::TIME_LIMIT;
 
 /// Builds a handler that the test controls. Each call appears in the returned `Calls` and waits for the test's
 /// instructions.

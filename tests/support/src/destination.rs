@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use axum::extract::{DefaultBodyLimit, State};
 use bytes::Bytes;
@@ -13,8 +12,7 @@ use sha2::{Digest, Sha256};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// The timeout for a forwarded request to arrive. Requests normally arrive much sooner.
-const TIME_LIMIT: Duration = Duration::from_secs(20);
+use super::eventually::TIME_LIMIT;
 
 /// One request as it arrived.
 #[derive(Debug, Clone)]

@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use super::eventually::TIME_LIMIT;
 use super::ports::free_port;
 use super::postgres::{TestDatabase, fresh_folder, owner};
 use super::skipped::skipped;
@@ -97,7 +98,7 @@ impl PgBouncer {
             shell: shell.expect("start PgBouncer"),
             port,
         };
-        let until = Instant::now() + Duration::from_secs(10);
+        let until = Instant::now() + TIME_LIMIT;
         while TcpStream::connect(database.through(port).address()).is_err() {
             let log = || std::fs::read_to_string(folder.join("log")).unwrap_or_default();
             assert!(

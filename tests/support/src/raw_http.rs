@@ -7,8 +7,10 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// The timeout for a response. Responses normally arrive much sooner.
-const TIME_LIMIT: Duration = Duration::from_secs(10);
+use super::eventually::TIME_LIMIT;
+
+/// The timeout for the server to close a connection.
+const CLOSE_TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// Sends exactly these bytes and reads one complete response, keeping the connection open meanwhile. The `date` header
 /// is removed from the response.
@@ -74,7 +76,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub async fn end(mut self) -> String {
         // Ignore read errors, because a reset also means that the connection is closed.
         let read = self.stream.read_to_end(&mut self.heard);
-        let _ = tokio::time::timeout(TIME_LIMIT, read)
+        let _ = tokio::time::timeout(CLOSE_TIME_LIMIT, read)
             .await
             .expect("an end in time");
         String::from_utf8_lossy(&self.heard).into_owned()

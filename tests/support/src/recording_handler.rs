@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use hookgate::{Context, Handler, HandlerError, Named, Raw};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use uuid::Uuid;
 
-/// The timeout for a handler call to start. Calls normally start much sooner.
-const TIME_LIMIT: Duration = Duration::from_secs(20);
+use super::eventually::TIME_LIMIT;
 
 /// Receives the delivery id of each call to a `recording_handler`.
 pub struct Runs(UnboundedReceiver<Uuid>);

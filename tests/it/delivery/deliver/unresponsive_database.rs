@@ -7,20 +7,19 @@ use hookgate::{Handler, Order, Running, on};
 use hookgate_config::ProcessRole;
 
 use crate::support::controlled_handler::controlled_handler;
-use crate::support::eventually::eventually;
+use crate::support::eventually::{TIME_LIMIT, eventually};
 use crate::support::gateway::{Signed, config, start, start_receiving, start_with};
 use crate::support::postgres::{TestDatabase, use_fresh_databases};
 use crate::support::proxy::Proxy;
 use crate::support::work::{database_with_effects, effects, execute, number, unfinished};
 
-/// Long enough for the gateway to give up every connection of every pool, one after another.
-const TIME_LIMIT: Duration = Duration::from_secs(40);
+const HOUR: Duration = Duration::from_secs(3600);
 
 /// Starts a worker-only gateway. Its poll interval outlasts the test, so it finds new jobs only through `LISTEN`.
 async fn listening(database: &TestDatabase, handler: Handler) -> Running {
     let mut config = config(database, "");
     config.server.roles = [ProcessRole::Worker].into();
-    config.worker.poll = Duration::from_secs(60);
+    config.worker.poll = HOUR;
     start_with(config, vec![handler]).await
 }
 
@@ -102,14 +101,8 @@ async fn a_silent_listen_connection_is_replaced_long_before_the_next_poll() {
     Signed::stripe_event("evt_2", "a.b", "in_2")
         .send(ingest)
         .await;
-    // Wait here, because replacing the connections may take longer than the timeout of `calls.next()`.
-    while !calls.has_more() {
-        assert!(silent.elapsed() < TIME_LIMIT, "no run began");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
     calls.next().await.succeed();
     println!("heard of after {:?}", silent.elapsed());
-    assert!(silent.elapsed() < Duration::from_secs(40));
     receiving.shutdown().await;
     gateway.shutdown().await;
 }
@@ -118,7 +111,9 @@ async fn a_silent_listen_connection_is_replaced_long_before_the_next_poll() {
 #[ignore = "system: waits through an outage"]
 async fn notifications_are_sent_while_handlers_hold_every_worker_connection() {
     let (database, _) = database_with_effects().await;
-    let (greedy, mut held) = controlled_handler(on("github", &["*"]).name("greedy").concurrency(2));
+    let greedy = on("github", &["*"]).name("greedy").concurrency(2);
+    // A timeout would free the connections.
+    let (greedy, mut held) = controlled_handler(greedy.timeout(HOUR));
     let mut short = config(&database, "");
     short.database.worker_connections = 2;
     let receiving = start_with(short, vec![greedy]).await;

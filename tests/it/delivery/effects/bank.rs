@@ -1,13 +1,10 @@
 //! A mock external service for handlers to call. The test receives each call and chooses the response.
 
-use std::time::Duration;
-
 use hookgate::HandlerError;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
-/// The timeout for a call to reach the mock bank. Calls normally arrive much sooner.
-const TIME_LIMIT: Duration = Duration::from_secs(20);
+use crate::support::eventually::TIME_LIMIT;
 
 #[derive(Debug, Clone)]
 pub(super) struct Bank(UnboundedSender<Charge>);

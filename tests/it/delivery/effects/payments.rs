@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
-use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -18,7 +17,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
 use crate::support::built::example;
-use crate::support::eventually::eventually;
+use crate::support::eventually::{TIME_LIMIT, eventually};
 use crate::support::gateway::{SHORT_LEASE, STANDARD_SECRET, Signed, client, toml};
 use crate::support::ports::free_port;
 use crate::support::postgres::{TestDatabase, database, fresh_folder, use_fresh_databases};
@@ -53,7 +52,7 @@ async fn bank() -> (SocketAddr, UnboundedReceiver<Charge>) {
 }
 
 async fn next(charges: &mut UnboundedReceiver<Charge>) -> Charge {
-    tokio::time::timeout(Duration::from_secs(20), charges.recv())
+    tokio::time::timeout(TIME_LIMIT, charges.recv())
         .await
         .expect("no charge came")
         .expect("the bank runs")
