@@ -273,11 +273,17 @@ async fn copy_template() -> String {
 pub async fn server_of_its_own() -> (Embedded, Watchdog, TestDatabase) {
     let folder = fresh_folder();
     let watchdog = Watchdog::over(&folder);
+    let has_template = snapshot::restore(&folder);
     let server = Embedded::start(&options_for(&folder))
         .await
         .expect("start Postgres");
-    let options = server.connect_options();
-    migrate(&options).await;
+
+    let mut options = server.connect_options();
+    if has_template {
+        options = options.database(TEMPLATE);
+    } else {
+        migrate(&options).await;
+    }
     let name = options.get_database().expect("a database").to_owned();
     (server, watchdog, TestDatabase { options, name })
 }
