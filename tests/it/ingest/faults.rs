@@ -141,7 +141,7 @@ async fn a_read_only_database_causes_503_and_processing_resumes_once_it_is_writa
                     .await;
                 call.succeed();
             }
-            tokio::task::yield_now().await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
         assert_eq!(
             (effects(&pool, "in_1").await, effects(&pool, "in_2").await),

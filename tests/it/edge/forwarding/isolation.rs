@@ -5,14 +5,23 @@ use std::net::TcpListener;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use hookgate::Running;
 use sqlx::PgPool;
 
 use super::raw_destination::{RawDestination, ScriptedResponse};
 use super::{attempts, forward};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{Signed, config, start, start_with};
+use crate::support::postgres::TestDatabase;
 use crate::support::work::{database_with_effects, dead_reasons, number, unfinished};
+
+/// Starts a gateway whose shutdown does not wait long for requests that never end.
+async fn start_with_short_grace(database: &TestDatabase, forwards: &str) -> Running {
+    let mut config = config(database, forwards);
+    config.server.shutdown_grace = Duration::from_millis(100);
+    start_with(config, Vec::new()).await
+}
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
@@ -23,7 +32,7 @@ async fn e08_a_hanging_destination_occupies_only_its_own_slots() {
     let mut healthy = Destination::answering(&[]).await;
     let forwards = forward("hangs", &hanging.url(), "concurrency = 3")
         + &forward("healthy", &healthy.url(), "concurrency = 3");
-    let gateway = start(&database, &forwards, vec![]).await;
+    let gateway = start_with_short_grace(&database, &forwards).await;
     for n in 0..40 {
         Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{n}"))
             .send(gateway.ingest_addr().unwrap())
@@ -64,7 +73,7 @@ async fn e08_endless_1xx_responses_delay_neither_senders_nor_other_destinations(
         .enumerate()
         .map(|(n, (url, _))| forward(&format!("hints-{n}"), url, "timeout = '20s'"));
     let forwards = forwards.collect::<String>() + &forward("healthy", &healthy.url(), "");
-    let gateway = start(&database, &forwards, vec![]).await;
+    let gateway = start_with_short_grace(&database, &forwards).await;
     let send = async |n| {
         let sent = Instant::now();
         let answer = Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
