@@ -104,7 +104,6 @@ async fn a_database_copy_does_not_use_the_buckets_until_an_operator_takes_them_o
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_promoted_standby_counts_as_a_copy_while_the_primary_is_running() {
-    shorten_intervals();
     let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let real = owner(&site, port, &s3, &live(&site, port).await).await;
