@@ -72,6 +72,7 @@ async fn a_bucket_refuses(action: Action, code: &'static str, words: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_bucket_that_stops_writing_reading_or_deleting_causes_an_alert_before_any_outage() {
+    shorten_intervals();
     tokio::join!(
         a_bucket_refuses(Action::Put, "QuotaExceeded", "QuotaExceeded"),
         a_bucket_refuses(Action::Get, "AccessDenied", "s3:GetObject"),

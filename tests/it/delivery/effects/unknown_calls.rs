@@ -9,7 +9,7 @@ use sqlx::PgPool;
 use super::bank::{Bank, Charges, bank};
 use super::deliver;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{client, config, gateway_builder};
+use crate::support::gateway::{client, config, gateway_builder, shorten_intervals};
 use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::rows::count;
 use crate::support::work::{
@@ -302,6 +302,7 @@ async fn a_dead_job_whose_call_had_no_effect_undoes_nothing() {
 
 #[tokio::test]
 async fn a_cancelled_job_keeps_its_charge_and_raises_an_alert() {
+    shorten_intervals();
     let mut shop = Shop::unanswered("verifies", 9).await;
     shop.post("jobs/cancel", json!({ "delivery": shop.delivery }))
         .await;

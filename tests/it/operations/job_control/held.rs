@@ -10,7 +10,7 @@ use super::{ask, audited, deliver, get, miscounted, post};
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::start;
+use crate::support::gateway::{shorten_intervals, start};
 use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::work::{
     SIMULATE_RESTORE, attempts, database_with_effects, dead_reasons, execute, job, jobs,
@@ -171,6 +171,7 @@ async fn only_one_of_concurrent_decisions_on_a_held_job_succeeds() {
 
 #[tokio::test]
 async fn a_held_job_expires() {
+    shorten_intervals();
     let (database, pool) = database_with_effects().await;
     let week = Duration::from_secs(7 * 86_400);
     let (payout, mut calls) =
