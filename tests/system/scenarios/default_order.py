@@ -19,7 +19,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import histories
-from harness import Deployment, Gateway, request, wait_until
+from harness import Deployment, Gateway, report, request, wait_until
 from histories import PROVIDERS, Webhook
 from storing_application import ResponseGate, StoringApplication
 
@@ -197,7 +197,7 @@ def wait_for_recovery(deployment: Deployment, teams: list[Team], seconds: float)
         raise
 
 
-def check(teams: list[Team], controls: list[Team]) -> None:
+def check(teams: list[Team], controls: list[Team], began: float) -> None:
     events = sum(len(team.webhooks) for team in teams)
     objects = sum(len(team.newest_webhooks()) for team in teams)
     repeated = sum(len(team.application.stored) for team in teams) - events
@@ -207,12 +207,12 @@ def check(teams: list[Team], controls: list[Team]) -> None:
     assert not wrong, "\n".join([f"{len(wrong)} objects differ from the provider's state:", *wrong])
     flagged = [line for team in teams for line in team.wrongly_flagged()]
     assert not flagged, "\n".join(["the newest event of these objects was flagged as out of order:", *flagged])
-    print("ok every_object_ends_in_the_providers_state")
+    report("every_object_ends_in_the_providers_state", began)
 
     wrong = [line for control in controls for line in control.wrong_objects()]
     objects = sum(len(control.newest_webhooks()) for control in controls)
     assert wrong, 'no object is wrong with order = "none", so the faults are too mild to prove anything'
-    print(f"ok objects_end_in_a_wrong_state_without_order ({len(wrong)} of {objects})")
+    report("objects_end_in_a_wrong_state_without_order", began, f"{len(wrong)} of {objects}")
 
 
 def main() -> None:
@@ -235,11 +235,13 @@ def main() -> None:
     deployment = Deployment(options.binary, extra_env=secrets)
     deployment.config = DATABASE + config
     with deployment:
+        # Neither the schema nor the configuration changes.
+        deployment.preparations = ()
         began = time.monotonic()
         play(deployment, everyone, gate, random.Random(options.first_seed), options.interval)
         # With exponential backoff, a job's next retry can be twice as far away as its first failure.
         wait_for_recovery(deployment, everyone, DEADLINE_SECONDS + 2 * (time.monotonic() - began))
-    check(teams, controls)
+    check(teams, controls, began)
 
 
 if __name__ == "__main__":

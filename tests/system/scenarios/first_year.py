@@ -23,14 +23,13 @@ from pathlib import Path
 
 import histories
 from default_order import DATABASE, SECRET, URL_KEY, ingest_path
-from harness import Deployment, Gateway, Receiver, Request, Response, request, wait_until
+from harness import Deployment, Gateway, Receiver, Request, Response, report, request, wait_until
 from histories import PROVIDERS, Webhook
 
 ROOT = Path(__file__).resolve().parents[3]
 SHOPIFY_TOKEN = "the-token-of-the-shop"
 RETRY_PERIODS = {"stripe": timedelta(days=3), "shopify": timedelta(hours=4), "github": timedelta(0)}
 DAYS_BETWEEN_MISHAPS = 55
-DEADLINE_SECONDS = 120
 
 
 def initial_config(binary: Path) -> str:
@@ -141,9 +140,9 @@ class SingleHost(Deployment):
         folder = self.folder / "gateway"
         folder.mkdir(exist_ok=True)
         shutil.copy(ROOT / "examples/shopify/catch_up.py", folder)
-        self.gateway = Gateway(self.binary, folder, self.config, self.env)
+        self.gateway = Gateway(self.binary, folder, self.config, self.env, self.preparations)
         self.gateways.append(self.gateway)
-        wait_until("the gateway has started", lambda: self.api("/held"), DEADLINE_SECONDS)
+        wait_until("the gateway has started", lambda: self.api("/held"))
         return self.gateway
 
     def restart(self) -> None:
@@ -230,7 +229,7 @@ class Year:
 
     def wait(self, what: str, predicate: Callable[[], object]) -> None:
         try:
-            wait_until(what, predicate, DEADLINE_SECONDS)
+            wait_until(what, predicate)
         except AssertionError as error:
             error.add_note(self.deployment.cli("status").stdout)
             raise
@@ -385,6 +384,8 @@ def main() -> None:
 
     year = Year(options.binary.absolute(), options.seed)
     with year.deployment:
+        # The schema is current from here on, and `serve` checks the configuration too.
+        year.deployment.preparations = ()
         for mishap in [a_late_first_handler, *year.rng.sample(LATER_MISHAPS, len(LATER_MISHAPS))]:
             began = time.monotonic()
             mishap(year)
@@ -393,10 +394,10 @@ def main() -> None:
             # Nobody recovers the events that GitHub sent during the night, so that incident stays open.
             year.wait("no other incident is open", lambda: year.incidents() <= {"missing_events:github"})
             year.check_ledger()
-            print(f"ok {mishap.__name__} ({time.monotonic() - began:.1f} s)")
+            report(mishap.__name__, began)
 
     handled = f"{len(year.app.handled)} of {len(year.ledger)} events handled in {year.clock.skipped.days} days"
-    print(f"ok each_event_has_one_key_or_is_reported (seed {options.seed}: {handled})")
+    print(f"Seed {options.seed}: {handled}, each under one key, and the others reported")
 
 
 if __name__ == "__main__":

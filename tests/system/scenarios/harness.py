@@ -12,18 +12,22 @@ import tempfile
 import threading
 import time
 import uuid
-from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Self
 from urllib.parse import urlsplit
 
-from postgres import Postgres
+from postgres import WITHOUT_FSYNC, Postgres
 
 PRODUCTION_GUIDE = Path(__file__).resolve().parents[3] / "docs/deploy/production.md"
 TOKEN = "the-token-of-the-on-call-engineer"
+# Only a failing scenario should wait this long, even on a busy machine.
+TIMEOUT_SECONDS = 180
+# The commands that the guide runs before each `serve`.
+PREPARATIONS = ("check", "migrate")
 
 # What the guide's checklist adds to its first example, and one source with a handler.
 CHECKLIST = f"""
@@ -94,18 +98,45 @@ def request(method: str, url: str, headers: dict[str, str] | None = None, body: 
         connection.close()
 
 
-def wait_until(what: str, predicate: Callable[[], Any], seconds: float = 30) -> Any:
+def wait_until(what: str, predicate: Callable[[], Any], seconds: float = TIMEOUT_SECONDS) -> Any:
     """Polls until `predicate` returns a true value, and returns that. An unavailable gateway counts as false."""
-    deadline = time.monotonic() + seconds
+    began = time.monotonic()
     last_error = None
-    while time.monotonic() < deadline:
+    while (waited := time.monotonic() - began) < seconds:
         try:
             if result := predicate():
                 return result
         except ConnectionError as error:
             last_error = error
-        time.sleep(0.2)
+        # Back off, because polls take processor time from the gateway.
+        time.sleep(min(0.1 + waited / 4, 2))
     raise AssertionError(f"timed out waiting until {what}") from last_error
+
+
+def report(name: str, began: float, details: str = "") -> None:
+    """Prints the line of a test that has passed. `began` is from `time.monotonic`."""
+    line = f"ok {name} ({time.monotonic() - began:.0f} s)"
+    # One write, because scenarios run in parallel.
+    print(f"{line}: {details}\n" if details else f"{line}\n", end="")
+
+
+@contextmanager
+def migrated_cluster(binary: str | Path) -> Iterator[Path]:
+    """Yields a data directory that deployments can copy, which costs far less than `initdb` and the migrations."""
+    with tempfile.TemporaryDirectory(prefix="scenario-") as name:
+        folder = Path(name)
+        folder.chmod(0o755)
+        postgres = Postgres(folder / "postgres", free_port())
+        postgres.configure(WITHOUT_FSYNC)
+        (folder / "hookgate.toml").write_text('[database]\nurl = { env = "DATABASE_URL" }\n')
+        try:
+            postgres.start()
+            postgres.run("createdb", "hookgate")
+            command, env = [Path(binary).absolute(), "migrate"], {"DATABASE_URL": postgres.url}
+            subprocess.run(command, cwd=folder, env=env, stdout=subprocess.DEVNULL, check=True)
+        finally:
+            postgres.stop()
+        yield postgres.data
 
 
 class Receiver:
@@ -151,6 +182,8 @@ class Receiver:
                 pass
 
         self.server = ThreadingHTTPServer(("127.0.0.1", self.port), Handler)
+        # With Python's backlog of five, a burst could cause connection errors, which count as an outage.
+        self.server.socket.listen(128)
         threading.Thread(target=self.server.serve_forever, args=(0.1,), daemon=True).start()
 
     def stop(self) -> None:
@@ -161,7 +194,9 @@ class Receiver:
 class Gateway:
     """A `hookgate serve` process. `PROXY_ADDRESS` in its configuration stands for a free port of its own."""
 
-    def __init__(self, binary: Path, folder: Path, config: str, env: dict[str, str]) -> None:
+    def __init__(
+        self, binary: Path, folder: Path, config: str, env: dict[str, str], preparations: Sequence[str] = PREPARATIONS
+    ) -> None:
         ingest, operator, proxy = (f"127.0.0.1:{free_port()}" for _ in range(3))
         self.ingest_url = f"http://{ingest}"
         self.operator_url = f"http://{operator}"
@@ -173,13 +208,13 @@ class Gateway:
         env = {**env, "HOOKGATE__SERVER__INGEST": ingest, "HOOKGATE__SERVER__OPERATOR": operator}
         with self.log.open("w") as log:
             options = {"cwd": folder, "env": env, "stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
-            for command in ("check", "migrate"):
+            for command in preparations:
                 assert subprocess.run([binary, command], **options).returncode == 0, self.log.read_text()
             self.process = subprocess.Popen([binary, "serve"], **options)
 
     def stop(self) -> None:
         self.process.terminate()
-        self.process.wait(90)
+        self.process.wait(TIMEOUT_SECONDS)
 
     def kill(self) -> None:
         self.process.kill()
@@ -194,6 +229,9 @@ class Deployment:
         self.app = Receiver()
         self.alerts = Receiver()
         self.gateways: list[Gateway] = []
+        # A result of `migrated_cluster`, if the database should start as a copy of it.
+        self.template: Path | None = None
+        self.preparations: Sequence[str] = PREPARATIONS
 
         example = re.findall(r"```toml\n(.*?)```", PRODUCTION_GUIDE.read_text(), re.DOTALL)[0]
         self.config = example + CHECKLIST + extra_config
@@ -210,10 +248,12 @@ class Deployment:
             self.folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="scenario-")))
             self.folder.chmod(0o755)
 
-            self.postgres = Postgres(self.folder / "postgres", free_port())
+            self.postgres = Postgres(self.folder / "postgres", free_port(), self.template)
+            self.postgres.configure(WITHOUT_FSYNC)
             cleanup.callback(self.postgres.stop, "immediate")
             self.postgres.start()
-            self.postgres.run("createdb", "hookgate")
+            if not self.template:
+                self.postgres.run("createdb", "hookgate")
             self.env["DATABASE_URL"] = self.postgres.url
 
             cleanup.push(self.kill_gateways)
@@ -232,9 +272,10 @@ class Deployment:
 
     def start_gateway(self) -> Gateway:
         """Starts a gateway with the current `config` and `env`, which gets all further requests."""
-        self.gateway = Gateway(self.binary, Path(tempfile.mkdtemp(dir=self.folder)), self.config, self.env)
+        folder = Path(tempfile.mkdtemp(dir=self.folder))
+        self.gateway = Gateway(self.binary, folder, self.config, self.env, self.preparations)
         self.gateways.append(self.gateway)
-        wait_until("the gateway has started", lambda: self.api("/held"), 60)
+        wait_until("the gateway has started", lambda: self.api("/held"))
         return self.gateway
 
     def deploy(self) -> None:

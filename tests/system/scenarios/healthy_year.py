@@ -1,6 +1,7 @@
 """A healthy year: routine events open no incident, send no alert and hold no job, and all work is done once.
 
-The suite ends with a real restore, to show that the same deployment still detects one.
+The suite ends with a real restore, to show that the same deployment still detects one. It runs at real speed,
+because the real thresholds are what keeps a routine event from becoming an incident.
 """
 
 import hmac
@@ -15,7 +16,7 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlsplit
 
-from harness import Deployment, Receiver, Request, Response, request, wait_until
+from harness import Deployment, Receiver, Request, Response, report, request, wait_until
 
 SECRET = "whsec_the-secret-of-all-other-sources"
 
@@ -402,13 +403,14 @@ def main(binary: str) -> None:
             began = time.monotonic()
             event(year)
             year.assert_healthy()
-            print(f"ok {event.__name__} ({time.monotonic() - began:.1f} s)")
+            report(event.__name__, began)
 
         status = deployment.cli("status")
         assert status.returncode == 0, status.stdout
 
+        began = time.monotonic()
         a_real_restore_is_detected(year)
-        print("ok a_real_restore_is_detected")
+        report(a_real_restore_is_detected.__name__, began)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Bad events never stop good ones, and an outage keeps the order, when several kinds of failure are mixed.
 
-All mixes run at once on two gateways with the default timing settings. Each has its own source, forward and
-application. To run only some of them, give their names after the binary.
+All mixes run at once on two gateways with the default timing settings, and at real speed, because they check documented
+times. Each has its own source, forward and application. To run only some of them, give their names after the binary.
 """
 
 import json
@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 
-from harness import Deployment, Receiver, Request, Response, request, wait_until
+from harness import Deployment, Receiver, Request, Response, report, request, wait_until
 from histories import Webhook
 
 SECRET = "whsec_dGhlIHNlY3JldCBvZiBhbGwgc291cmNlcw=="
@@ -59,8 +59,6 @@ class Application(Receiver):
 
     def __init__(self) -> None:
         super().__init__()
-        # With Python's backlog of five, a burst could cause connection errors, which count as an outage.
-        self.server.socket.listen(128)
         self.lock = threading.Lock()
         self.events: dict[str, Event] = {}
         self.request_times: list[float] = []
@@ -131,7 +129,7 @@ sign = "none"
             assert response.status < 300 or response.status == 503, f"{event_id} got {response}"
             return response.status < 300
 
-        wait_until(f"a gateway accepts {event_id}", is_accepted, DELIVERY_SECONDS)
+        wait_until(f"a gateway accepts {event_id}", is_accepted)
         event.accepted_at = time.monotonic()
         return event
 
@@ -178,7 +176,7 @@ def expect_order(events: list[Event]) -> None:
 
 def burst_of_bad_events(mix: Mix) -> str:
     bad = [mix.send(f"sub_bad_{number}", is_bad=True) for number in range(60)]
-    wait_until("the burst has begun to fail", lambda: len(mix.app.request_times) >= 10, DELIVERY_SECONDS)
+    wait_until("the burst has begun to fail", lambda: len(mix.app.request_times) >= 10)
     result = expect_delivery([mix.send(f"sub_good_{tick}") for tick in ticks(30, interval=3)])
     wait_until("the bad events are left, and no others", lambda: mix.unfinished_jobs() == len(bad), DELIVERY_SECONDS)
     return result
@@ -272,7 +270,7 @@ def passes(play: Callable[[Mix], str], mix: Mix) -> bool:
     except Exception:
         print(f"FAILED {play.__name__}\n{traceback.format_exc()}")
         return False
-    print(f"ok     {play.__name__} ({time.monotonic() - began:.0f} s): {result}")
+    report(play.__name__, began, result)
     return True
 
 

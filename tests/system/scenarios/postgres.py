@@ -8,6 +8,8 @@ from pathlib import Path
 
 # Postgres does not run as root.
 USER = "nobody" if os.geteuid() == 0 else None
+# Commits still survive a crash of Postgres. Only a crash of the machine would lose them.
+WITHOUT_FSYNC = "fsync = off\nfull_page_writes = off"
 AGE_DELIVERIES = Path(__file__).with_name("age_deliveries.sql")
 
 
@@ -19,7 +21,8 @@ def binaries() -> Path:
 
 
 class Postgres:
-    def __init__(self, folder: Path, port: int) -> None:
+    def __init__(self, folder: Path, port: int, template: Path | None = None) -> None:
+        """Creates a cluster, or copies the stopped one in the data directory `template`."""
         self.folder = folder
         self.port = port
         self.data = folder / "primary"
@@ -28,9 +31,16 @@ class Postgres:
         folder.mkdir()
         if USER:
             shutil.chown(folder, USER)
-        self.run("initdb", "-D", self.data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync")
-        with (self.data / "postgresql.conf").open("a") as settings:
-            settings.write(f"port = {port}\nlisten_addresses = '127.0.0.1'\nunix_socket_directories = '{folder}'\n")
+        if template:
+            subprocess.run(["cp", "-a", template, self.data], check=True)
+        else:
+            self.run("initdb", "-D", self.data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync")
+        self.configure(f"port = {port}\nlisten_addresses = '127.0.0.1'\nunix_socket_directories = '{folder}'")
+
+    def configure(self, settings: str) -> None:
+        """The settings take effect at the next start."""
+        with (self.data / "postgresql.conf").open("a") as file:
+            file.write(f"{settings}\n")
 
     def run(self, program: str, *arguments: str | Path) -> str:
         connection = {"PGHOST": "127.0.0.1", "PGPORT": str(self.port), "PGUSER": "postgres", "PGDATABASE": "hookgate"}

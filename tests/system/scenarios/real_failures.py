@@ -1,27 +1,38 @@
 """Ten real failures. Each must open exactly one incident and one page, which resolve when its advice is followed.
 
-Each failure has its own deployment, so that their waits overlap. Usage: real_failures.py HOOKGATE [FAILURE ...]
+Each failure has its own deployment, so that their waits overlap. All but one run with shortened intervals.
+
+Usage: real_failures.py HOOKGATE [FAILURE ...]
 """
 
 import re
 import sys
-import threading
 import time
 import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Self
 
-from harness import TOKEN, Deployment, Receiver, Request, Response, request, wait_until
+from harness import (
+    TIMEOUT_SECONDS,
+    TOKEN,
+    Deployment,
+    Receiver,
+    Request,
+    Response,
+    migrated_cluster,
+    report,
+    request,
+    wait_until,
+)
 
 MONITORING_GUIDE = Path(__file__).resolve().parents[3] / "docs/operate/monitoring.md"
 ROUTING_KEY = "0123456789abcdef0123456789abcdef"
-TIMEOUT = 150
 EXIT_UNAVAILABLE = 3
-# Starting takes most of the CPU time. Taking turns lets the long scenarios wait while the short ones start.
-STARTING = threading.Semaphore(2)
+SPEEDUP = 5
+# With more deployments at once, the shortened health checks would slow Postgres enough to look like an outage.
+CONCURRENT_FAILURES = 4
 
 
 class PagerDuty(Receiver):
@@ -52,16 +63,14 @@ class PagerDuty(Receiver):
 class OnCall(Deployment):
     """A deployment with the PagerDuty forward from the monitoring guide."""
 
-    def __init__(self, binary: str) -> None:
+    def __init__(self, binary: str, template: Path, speedup: int) -> None:
         self.pager = PagerDuty()
         forward = re.findall(r'\[\[forward]]\nname = "pagerduty".*?\n\n', MONITORING_GUIDE.read_text(), re.DOTALL)[0]
         forward = forward.replace("https://events.pagerduty.com", self.pager.url)
         assert self.pager.url in forward
-        super().__init__(binary, forward, {"PAGERDUTY_KEY": ROUTING_KEY})
-
-    def __enter__(self) -> Self:
-        with STARTING:
-            return super().__enter__()
+        super().__init__(binary, forward, {"PAGERDUTY_KEY": ROUTING_KEY, "HOOKGATE_TEST_SPEEDUP": str(speedup)})
+        self.template = template
+        self.preparations = ()
 
     def reload(self, config: str) -> None:
         (self.gateway.folder / "hookgate.toml").write_text(config)
@@ -72,7 +81,7 @@ class OnCall(Deployment):
 
     def run(self, command: str, exit_code: int = 0) -> str:
         """Retries if the gateway asks for that, as it does when a busy machine makes its queries time out."""
-        deadline = time.monotonic() + TIMEOUT
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         result = self.cli(*command.split())
         while result.returncode == EXIT_UNAVAILABLE and time.monotonic() < deadline:
             time.sleep(2)
@@ -89,8 +98,8 @@ class OnCall(Deployment):
 
     def expect_incident(self, expected: str) -> str:
         """Waits for the page, and returns the output of `status`."""
-        wait_until("someone is paged", lambda: self.pager.open, TIMEOUT)
-        incidents = wait_until("the incident is listed", lambda: self.api("/attention")["incidents"], TIMEOUT)
+        wait_until("someone is paged", lambda: self.pager.open)
+        incidents = wait_until("the incident is listed", lambda: self.api("/attention")["incidents"])
         status = self.run("status", exit_code=1)
         assert len(incidents) == 1 and re.fullmatch(expected, incidents[0]["id"]), status
         return status
@@ -100,8 +109,8 @@ class OnCall(Deployment):
         self.run(re.findall(f"`hookgate ({command}[^`]*)`", status)[0])
 
     def expect_resolution(self, delivered: int) -> None:
-        wait_until("the page is resolved", lambda: not self.pager.open, TIMEOUT)
-        wait_until("all jobs have run", lambda: not self.api("/jobs")["items"], TIMEOUT)
+        wait_until("the page is resolved", lambda: not self.pager.open)
+        wait_until("all jobs have run", lambda: not self.api("/jobs")["items"])
         self.run("status")
 
         alerts = [alert.json() for alert in self.alerts.requests]
@@ -159,9 +168,7 @@ def full_disk(site: OnCall) -> None:
 
     # Without an intake log, nothing is written between webhooks. The incident must stay open anyway.
     site.gateway = without_log
-    wait_until(
-        "both gateways have alerted", lambda: site.send().status == 503 and len(site.pager.requests) > 1, TIMEOUT
-    )
+    wait_until("both gateways have alerted", lambda: site.send().status == 503 and len(site.pager.requests) > 1)
     wait_until("the failed write has expired", lambda: site.get("/readyz").status == 200)
     assert "webhooks get 503" in site.expect_incident("storage:database")
 
@@ -177,7 +184,7 @@ def changed_database_password(site: OnCall) -> None:
     site.postgres.sql("set password_encryption = md5; alter role postgres password 'changed'")
     (site.postgres.data / "pg_hba.conf").write_text("host all all 127.0.0.1/32 md5\n")
     site.postgres.restart()
-    wait_until("someone is paged", lambda: site.pager.open, TIMEOUT)
+    wait_until("someone is paged", lambda: site.pager.open)
     assert "password" in site.pager.requests[0].json()["payload"]["summary"]
     status = site.cli("status")
     assert "password" in status.stderr and "restart the gateway" in status.stderr, status.stderr
@@ -201,7 +208,7 @@ def wrong_secret(site: OnCall) -> None:
     site.env["GITHUB_SECRET"] = secret
     site.deploy()
     site.follow_advice(status, "refusals release")
-    wait_until("the page is resolved", lambda: not site.pager.open, TIMEOUT)
+    wait_until("the page is resolved", lambda: not site.pager.open)
     site.run("resume --all")
     site.expect_resolution(delivered=10)
 
@@ -277,12 +284,14 @@ def retention_shortened(site: OnCall) -> None:
     site.expect_resolution(delivered=1)
 
 
+# With a shorter delay, a slow restart of Postgres could cause the alert before the password does.
+AT_REAL_SPEED = changed_database_password
 FAILURES = [
+    changed_database_password,
     no_worker,
     application_down,
     read_only_database,
     full_disk,
-    changed_database_password,
     wrong_secret,
     dead_jobs,
     job_needs_approval,
@@ -291,20 +300,21 @@ FAILURES = [
 ]
 
 
-def passes(failure: Callable[[OnCall], None]) -> bool:
+def passes(failure: Callable[[OnCall], None], template: Path) -> bool:
     began = time.monotonic()
     try:
-        with OnCall(sys.argv[1]) as site:
+        with OnCall(sys.argv[1], template, 1 if failure is AT_REAL_SPEED else SPEEDUP) as site:
             failure(site)
     except Exception:
         print(f"FAILED {failure.__name__}\n{traceback.format_exc()}")
         return False
-    print(f"ok     {failure.__name__} ({time.monotonic() - began:.0f} s)")
+    report(failure.__name__, began)
     return True
 
 
 if __name__ == "__main__":
     by_name = {failure.__name__: failure for failure in FAILURES}
-    with ThreadPoolExecutor(len(FAILURES)) as pool:
-        results = list(pool.map(passes, [by_name[name] for name in sys.argv[2:] or by_name]))
+    chosen = [by_name[name] for name in sys.argv[2:] or by_name]
+    with migrated_cluster(sys.argv[1]) as template, ThreadPoolExecutor(CONCURRENT_FAILURES) as pool:
+        results = list(pool.map(lambda failure: passes(failure, template), chosen))
     sys.exit(0 if all(results) else 1)
