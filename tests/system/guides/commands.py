@@ -8,7 +8,7 @@ from pathlib import Path
 
 import seeded
 from pages import all_blocks
-from programs import Failure, at, eventually, free_address, request, run, running, wait_until_listening
+from programs import PATIENCE, Failure, at, eventually, free_address, request, run, running, wait_until_listening
 from seeded import Gateway
 from tutorials import FOLLOWED
 
@@ -94,7 +94,7 @@ def run_one(words: list[str], gateway: Gateway) -> None:
             with running(command, folder, gateway.env, log) as process:
                 handshake = {"x-hook-secret": "a" * 32}
                 eventually("the pairing", lambda: request(gateway.ingest, f"/in/{source}", handshake, ""))
-                if process.wait(30) != 0:
+                if process.wait(PATIENCE) != 0:
                     raise Failure(log.read_text())
         case ["explain", *_]:
             (folder / "captured.http").write_text("POST /in/stripe HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}")

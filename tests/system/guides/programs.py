@@ -15,7 +15,8 @@ from pathlib import Path
 from typing import Any
 
 Command = Sequence[str | Path]
-PATIENCE = 60
+# Only a failing test should wait this long, even on a busy machine.
+PATIENCE = 120
 # `hookgate probe` restarts an application many times, which takes more than a minute on a busy machine.
 COMMAND_TIMEOUT = 240
 # Below the range for outgoing connections, one of which could take a port between its choice and its use.
@@ -24,6 +25,13 @@ PORTS = itertools.count(random.randrange(20_000, 30_000))
 
 class Failure(Exception):
     """A page does not work as it is written."""
+
+
+def report(name: str, began: float, details: str = "") -> None:
+    """Prints the line of a test that has passed. `began` is from `time.monotonic`."""
+    line = f"ok {name} ({time.monotonic() - began:.0f} s)"
+    # One write, because tests run in parallel.
+    print(f"{line}: {details}\n" if details else f"{line}\n", end="", flush=True)
 
 
 def environment(**variables: str) -> dict[str, str]:
@@ -73,12 +81,14 @@ def at(place: str) -> Iterator[None]:
         raise Failure(f"{place}: {failure}") from failure
 
 
-def eventually[T](what: str, look: Callable[[], T | None], seconds: int = PATIENCE, pause: float = 0.1) -> T:
-    deadline = time.monotonic() + seconds
+def eventually[T](what: str, look: Callable[[], T | None], seconds: int = PATIENCE, pause: float = 0) -> T:
+    """Without a `pause`, this backs off, because polls take processor time from what they wait for."""
+    began = time.monotonic()
     while not (found := look()):
-        if time.monotonic() > deadline:
+        waited = time.monotonic() - began
+        if waited > seconds:
             raise Failure(f"timed out waiting for {what}")
-        time.sleep(pause)
+        time.sleep(pause or min(0.1 + waited / 8, 1))
     return found
 
 

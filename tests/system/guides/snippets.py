@@ -1,9 +1,9 @@
 """Checks what needs no running gateway: configuration, code, and the commands that the text mentions."""
 
 import base64
+import functools
 import itertools
 import re
-import sys
 import tomllib
 from pathlib import Path
 
@@ -83,18 +83,26 @@ def check_dependencies(dependencies: dict[str, str | dict[str, object]]) -> None
 
 def check_code(_hookgate: Path, folder: Path) -> int:
     """Scripts have valid syntax. tests/it/manual checks the Rust blocks."""
-    checkers = {"js": ["node", "--check", "block.mjs"], "python": [sys.executable, "-m", "py_compile", "block.py"]}
-    scripts = [block for language in checkers for block in all_blocks(language)]
-    for block in scripts:
-        checker = checkers[block.language]
-        (folder / checker[-1]).write_text(block.text)
+    javascript, python = all_blocks("js"), all_blocks("python")
+    for block in javascript:
+        (folder / "block.mjs").write_text(block.text)
         with at(block.place):
-            run(checker, folder, environment())
-    return len(scripts)
+            run(["node", "--check", "block.mjs"], folder, environment())
+    for block in python:
+        try:
+            compile(block.text, "block.py", "exec")
+        except SyntaxError as error:
+            raise Failure(f"{block.place}: {error}") from error
+    return len(javascript) + len(python)
 
 
 def check_inline_commands(hookgate: Path, folder: Path) -> int:
     """Commands such as `hookgate lanes list` in a sentence have only subcommands and flags that exist."""
+
+    @functools.cache
+    def flags_in_output(*arguments: str) -> list[str]:
+        return re.findall(r"--[\w-]+", run([hookgate, *arguments], folder, environment()))
+
     mentions = {
         mention: page
         for page in guides()
@@ -109,7 +117,7 @@ def check_inline_commands(hookgate: Path, folder: Path) -> int:
                 continue
             # The short help leaves out the global options.
             asking = [*command, "--help"] if command else ["help", "--all"]
-            known = re.findall(r"--[\w-]+", run([hookgate, *asking], folder, environment()))
+            known = flags_in_output(*asking)
             if unknown := [word for word in words if word.startswith("--") and word not in known]:
                 raise Failure(f"there is no flag {unknown[0]}")
     return len(mentions)
