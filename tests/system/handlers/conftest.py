@@ -8,8 +8,8 @@ from stack import HOOKGATE, Stack
 
 # isort: split
 import programs
-from gateway import postgres
 from programs import environment, free_address, run, running, wait_until_listening
+from shared_server import migrated_postgres
 
 # A port is free while its program restarts, so each process of pytest has its own.
 programs.PORTS = itertools.count(12_000 + 1000 * int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]))
@@ -45,7 +45,7 @@ def pytest_generate_tests(metafunc):
 
 @pytest.fixture(scope="session")
 def server():
-    with postgres(HOOKGATE) as folder:
+    with migrated_postgres(HOOKGATE) as folder:
         yield folder
 
 

@@ -19,7 +19,7 @@ sys.path += [str(HERE.parents[1] / folder) for folder in ("system/guides", "long
 
 from gateway import Gateway  # noqa: E402
 from pages import ROOT, blocks  # noqa: E402
-from programs import eventually, free_address, request, run, running, wait_until_listening  # noqa: E402
+from programs import PATIENCE, eventually, free_address, request, run, running, wait_until_listening  # noqa: E402
 from web import Response, serving  # noqa: E402
 
 HOOKGATE = Path(os.environ["HOOKGATE_BINARY"])
@@ -112,7 +112,7 @@ class Stack(contextlib.ExitStack):
             form = mariadb or f"postgresql+psycopg://hookgate@localhost/{{}}?host={socket}"
             first = sa.create_engine(form.format("" if mariadb else "hookgate"), poolclass=sa.NullPool)
             with first.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
-                connection.exec_driver_sql(f"create database {name}")
+                connection.exec_driver_sql(f"create database {name}" + ("" if mariadb else " template template0"))
             own = form.format(name)
             url = re.sub(r"\+\w+", "", own)
         if self.store == "postgresjs":
@@ -156,7 +156,7 @@ class Stack(contextlib.ExitStack):
 
     def change(self, old, new):
         self.gateway.process.terminate()
-        self.gateway.process.wait(60)
+        self.gateway.process.wait(PATIENCE)
         self.file = self.file.replace(old, new)
         self.gateway.configure(self.file, APP_SECRET=SECRET)
         self.gateway.start()

@@ -93,7 +93,7 @@ def connect(server):
 def test_only_the_applications_roles_can_use_the_table(connect, way):
     database = f"privileges_{way}"
     with connect("hookgate", "hookgate").execution_options(isolation_level="AUTOCOMMIT").connect() as connection:
-        connection.exec_driver_sql(f"create database {database} owner migrator")
+        connection.exec_driver_sql(f"create database {database} owner migrator template template0")
     migrator = connect("migrator", database)
     execute(migrator, "alter default privileges grant all on tables to public, anon, authenticated, writers")
 

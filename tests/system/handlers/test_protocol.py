@@ -4,7 +4,7 @@ import threading
 import time
 
 import pytest
-from programs import Failure, eventually
+from programs import PATIENCE, Failure, eventually
 
 
 @pytest.mark.parametrize(
@@ -87,6 +87,8 @@ def test_an_event_that_has_outlived_its_guards_waits(stack):
 
 @pytest.mark.parametrize("detour", [False, True])
 def test_no_job_is_done_with_something_left_open(stack, detour):
+    # Expired holds are looked for only every ten seconds.
+    stack.gateway.env["HOOKGATE_TEST_SPEEDUP"] = "5"
     stack.start()
     stack.send("evt_1", type="invoice.sent", do="after", detour=detour)
     assert (stack.written(), stack.in_gateway("select reason from hookgate.dead")) == (["evt_1"], ["permanent"])
@@ -108,17 +110,17 @@ def test_no_job_is_done_with_something_left_open(stack, detour):
 
 
 def test_a_worker_extends_its_claim_and_finishes_before_it_stops(stack):
-    stack.start('timeout = "2s"', "pull")
+    stack.start('timeout = "4s"', "pull")
     release = threading.Event()
     stack.callback(release.set)
     stack.script["evt_1"].append(release.wait)
     stack.send("evt_1")
     eventually("the call", lambda: stack.calls["evt_1"])
     stack.app.terminate()
-    lease = f"select 1 from hookgate.workers where leased_until > to_timestamp({time.time() + 4})"
+    lease = f"select 1 from hookgate.workers where leased_until > to_timestamp({time.time() + 8})"
     eventually("a longer lease", lambda: stack.in_gateway(lease))
     release.set()
-    assert stack.app.wait(60) == 0
+    assert stack.app.wait(PATIENCE) == 0
     assert stack.in_gateway("select outcome from hookgate.attempts") == ["ok"]
 
 

@@ -205,9 +205,9 @@ def test_a_blocked_transaction_ends_at_the_deadline(app: Stack, job: Job) -> Non
 
     idle = "select 1 from pg_stat_activity where datname = current_database() and state = 'idle in transaction'"
     with ThreadPoolExecutor() as threads:
-        threads.submit(job.attempt, ORDER | {"sleep": 4}, timeout_ms=1000)
+        threads.submit(job.attempt, ORDER | {"sleep": 6}, timeout_ms=2000)
         eventually("the transaction", lambda: app.sql(idle))
-        eventually("its end", lambda: not app.sql(idle), seconds=2)
+        eventually("its end", lambda: not app.sql(idle), seconds=3)
     assert (job.attempt(ORDER).outcome, len(job.rows())) == ("done", 1)
 
 

@@ -4,7 +4,7 @@ import time
 from collections import Counter
 
 import pytest
-from programs import eventually
+from programs import PATIENCE, eventually
 
 pytestmark = pytest.mark.each_store
 QUICK_RESCUE = '[worker]\nheartbeat = "500ms"\nlease = "3s"'
@@ -27,7 +27,7 @@ def test_kills_lose_and_repeat_nothing(stack, count, kills):
         for event in some:
             stack.send(event, **({"type": "plan", "plan": PLAN} if event in planned else {}))
         stack.gateway.api("resume", {"all": True})
-        victim.wait(60)
+        victim.wait(PATIENCE)
         stack.start_app() if victim is stack.app else stack.gateway.start()
     assert Counter(stack.written()) == Counter(events + planned)
     calls = [key for keys in stack.calls.values() for key in keys]

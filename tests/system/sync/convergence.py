@@ -8,6 +8,7 @@ A trigger also records every write that replaces a newer state, even if a later 
 import contextlib
 import dataclasses
 import random
+import threading
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -17,7 +18,7 @@ import mirror
 from gateway import Gateway
 from ledger import Application
 from objects import Event, State
-from postgres import Postgres
+from postgres import WITHOUT_FSYNC, Postgres
 from programs import COMMAND_TIMEOUT, Failure, eventually
 from sender import play
 from stripe_api import COLLECTIONS, StripeApi
@@ -91,6 +92,8 @@ class Scenario(contextlib.ExitStack):
         self.gateways: list[Gateway] = []
         self.kills = 0
         self.list_latency = 0.0
+        self.may_list = threading.Event()
+        self.may_list.set()
 
     def start(self, hookgate: Path, server: Path) -> None:
         access = REPAIR_ACCESS.format(api=self.enter_context(serving(self.respond)))
@@ -119,6 +122,7 @@ class Scenario(contextlib.ExitStack):
         response = self.stripe.respond(request)
         if request.path.removeprefix("/v1/") in COLLECTIONS:
             time.sleep(self.list_latency)
+            self.may_list.wait(COMMAND_TIMEOUT)
         return response
 
     def play(self, changes: Sequence[Change]) -> list[Event]:
@@ -146,8 +150,12 @@ class Scenario(contextlib.ExitStack):
 
         # Either gateway may be running the backfill.
         eventually("the backfill's first pages", lambda: report()["total"]["listed"] >= 200)
+        # Otherwise, on a slow machine, one gateway could finish the backfill while the other is still starting.
+        self.may_list.clear()
         self.kill_and_restart(self.gateways)
-        if report()["state"] != "running":
+        state = report()["state"]
+        self.may_list.set()
+        if state != "running":
             raise Failure(f"the kill did not interrupt the backfill: {report()}")
 
         traffic.result()
@@ -236,7 +244,7 @@ class Scenario(contextlib.ExitStack):
 
 def check(hookgate: Path, server: Path, seed: int) -> str:
     """Returns a summary."""
-    with mirror.application_database(server) as database, Scenario(database, seed) as scenario:
+    with mirror.application_database(server, WITHOUT_FSYNC) as database, Scenario(database, seed) as scenario:
         scenario.start(hookgate, server)
         scenario.change_during_backfill()
         sent = scenario.change_after_backfill()

@@ -33,10 +33,11 @@ API_ACCESS = 'api = {{ token = {{ env = "STRIPE_API_KEY" }}, url = "http://{api}
 
 
 @contextlib.contextmanager
-def application_database(server: Path) -> Iterator[Postgres]:
-    """A new Postgres server with default settings, in a folder below `server`."""
+def application_database(server: Path, settings: str = "") -> Iterator[Postgres]:
+    """A new Postgres server with default settings and these further ones, in a folder below `server`."""
     port = int(free_address().partition(":")[2])
     database = Postgres(server / f"application{next(NUMBERS)}", port)
+    database.configure(settings)
     database.start()
     try:
         database.run("createdb")

@@ -23,6 +23,8 @@ from web import Json, serving
 from workload import Workload
 
 STEPS = 10
+# Before a backfill deletes a new row, it waits until the API can't be lagging any more.
+SPEEDUP = 5
 # Hookgate remembers at most one write a second, so a backup must be older than that for its restore to be noticed.
 MIN_BACKUP_AGE = 1.1
 # The suite `convergence` covers ties and late webhooks, so a few changes are enough here.
@@ -74,7 +76,7 @@ class Scenario:
     def start(self) -> None:
         self.write_configuration()
         self.gateway.env |= {"STRIPE_SECRET": SECRET, "APP_DATABASE_URL": self.database.url}
-        self.gateway.run("migrate")
+        self.gateway.env["HOOKGATE_TEST_SPEEDUP"] = str(SPEEDUP)
         self.gateway.start()
 
     def write_configuration(self) -> None:
