@@ -191,7 +191,8 @@ test('a plan needs a filter, and its message ends with the page', async () => {
   const message = page.getByText('Choose at least one filter');
   await message.waitFor();
   await page.getByRole('link', { name: 'Handlers' }).click();
-  await message.waitFor({ state: 'detached', timeout: 5000 });
+  await page.getByRole('heading', { level: 1, name: 'Handlers' }).waitFor();
+  assert.equal(await message.count(), 0);
 });
 
 test('events that keep failing are on the overview with their cause, and a cancelled one is no failure', async () => {

@@ -65,12 +65,12 @@ async function findInterval(name, pattern) {
 }
 
 /** Refreshes the page until `holds` is true, instead of waiting for the page's own timer. */
-function refreshUntil(what, holds, seconds) {
+function refreshUntil(what, holds) {
   const holdsAfterRefresh = async () => {
     await stage.refresh(page);
     return holds();
   };
-  return stage.until(what, holdsAfterRefresh, seconds);
+  return stage.until(what, holdsAfterRefresh);
 }
 
 test('the backlog, the oldest job and the response time follow the range, for all handlers and for one', async () => {
@@ -119,7 +119,7 @@ test('a handler that is down shows its cause, its backlog and its next test', as
     await stage.visit(page, hash);
     // Errors from the application open the breaker only after 20 seconds.
     const nextTest = outage().getByText(/in \d+ min/);
-    await refreshUntil('the breaker is open', () => nextTest.isVisible(), 90);
+    await refreshUntil('the breaker is open', () => nextTest.isVisible());
     assert.match(await outage().innerText(), /Cause\s+status 500.*Backlog\s+40 jobs\s+Next test\s+in \d+ min\s+Retry now/s);
     assert.deepEqual(await violations(page), []);
   }

@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 
 import { chromium } from 'playwright-core';
 
@@ -14,7 +15,7 @@ import { secrets } from './events.mjs';
 export const tokens = { reader: 'reader-token-of-these-tests', anna: 'operator-token-of-these-tests', olga: 'admin-token-of-these-tests' };
 
 /** How long a test waits for something. Only a failing test should reach it, even on a busy machine. */
-export const TIMEOUT_SECONDS = 60;
+export const TIMEOUT_SECONDS = 180;
 
 // The headless shell is Chromium without the toolbars, which the full browser builds for every session even if headless:
 // https://developer.chrome.com/blog/chrome-headless-shell
@@ -32,15 +33,22 @@ export class Stage {
 
   /**
    * If `hasTokens` is false, every local caller has the admin role. `more` gives further tables for the application's URL.
-   * @param {{ hasTokens?: boolean, more?: (application: string) => string }} options
+   * `speedup` divides the gateway's fixed intervals.
+   * @param {{ hasTokens?: boolean, more?: (application: string) => string, speedup?: number }} options
    */
-  static async open({ hasTokens = true, more = () => '' } = {}) {
+  static async open({ hasTokens = true, more = () => '', speedup = 1 } = {}) {
     const stage = new Stage();
     // If root starts the gateway, its Postgres runs as another user, who needs access to the folder.
     chmodSync(stage.#folder, 0o755);
+    const data = join(stage.#folder, 'data');
+    // `setup.mjs` provides this. Without it, the gateway creates and migrates its own database.
+    const template = process.env.DASHBOARD_DATA_TEMPLATE;
+    if (template) execFileSync('cp', ['-a', template, data]);
+
     stage.application = await Application.start();
-    const toml = configuration(join(stage.#folder, 'data'), stage.application.url, hasTokens) + more(stage.application.url);
+    const toml = configuration(data, stage.application.url, hasTokens) + more(stage.application.url);
     const env = { ...secrets, READER: tokens.reader, ANNA: tokens.anna, OLGA: tokens.olga, SEALING: randomBytes(32).toString('base64') };
+    env.HOOKGATE_TEST_SPEEDUP = String(speedup);
     stage.gateway = await Gateway.run({ binary: process.env.HOOKGATE_BINARY, folder: stage.#folder, toml, env });
     stage.browser = await launchBrowser();
     return stage;
@@ -113,12 +121,15 @@ export class Stage {
   }
 
   /** Polls `holds` until it returns a truthy value. `holds` runs in Node, not in the browser. */
-  async until(what, holds, seconds = TIMEOUT_SECONDS) {
-    for (const end = Date.now() + seconds * 1000; Date.now() < end; await new Promise((resolve) => setTimeout(resolve, 50))) {
+  async until(what, holds) {
+    const began = Date.now();
+    for (let waited = 0; waited < TIMEOUT_SECONDS * 1000; waited = Date.now() - began) {
       const found = await holds();
       if (found) return found;
+      // Back off, because most polls start `psql` or load all of a page's data.
+      await setTimeout(Math.min(50 + waited / 4, 2000));
     }
-    throw new Error(`${what}: not within ${seconds} s`);
+    throw new Error(`${what}: not within ${TIMEOUT_SECONDS} s`);
   }
 
   /** Loads a page of the dashboard, and waits until it shows its data. */

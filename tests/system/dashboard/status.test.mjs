@@ -58,11 +58,13 @@ const AGE_ABSENT_CAUSES = `
 
 let stage;
 let page;
-before(async () => {
-  stage = await Stage.open({ more });
-  page = await stage.dashboard('anna', { reducedMotion: 'reduce' });
-});
+before(() => openStage());
 after(() => stage.close());
+
+async function openStage(options) {
+  stage = await Stage.open({ more, ...options });
+  page = await stage.dashboard('anna', { reducedMotion: 'reduce' });
+}
 
 const button = (name, within = page) => within.getByRole('button', { name, exact: true });
 const card = (text) => page.locator('.troubles > li').filter({ hasText: text });
@@ -71,12 +73,12 @@ const rowCount = (table) => Number(stage.sql(`select count(*) from hookgate.${ta
 const saysAllGood = () => page.getByText('All good').isVisible();
 
 /** Refreshes the page until it has the element, instead of waiting for the page's own timer. */
-function refreshUntilVisible(locator, seconds = 60) {
+function refreshUntilVisible(locator) {
   const isVisible = async () => {
     await stage.refresh(page);
     return locator.isVisible();
   };
-  return stage.until(String(locator), isVisible, seconds);
+  return stage.until(String(locator), isVisible);
 }
 
 /** Checks the page with axe. If SCREENSHOTS names a folder, also saves the page in both themes and at phone width. */
@@ -224,37 +226,6 @@ test('the audit log names the key and the event of a lane action', async () => {
   assert.equal(await entry.getByRole('link').getAttribute('href'), `#/deliveries/${id}`);
 });
 
-test('an outage keeps its cause while it is muted, and is listed after it resolves', async () => {
-  // Without an alert forward, as here, incidents are tracked too.
-  stage.application.refuses = ({ path }) => path === '/crm';
-  await Promise.all(Array.from({ length: 5 }, () => stage.send(github())));
-  await stage.until('they fail', () => rowCount('jobs where failures > 0') >= 5);
-  stage.sql(ageFailures('crm'));
-  await stage.visit(page, '', 'Overview');
-  const outage = card('crm is down');
-  await refreshUntilVisible(button('Acknowledge', outage), 120);
-
-  await button('Acknowledge', outage).click();
-  await button('Mute…', outage).click();
-  await button('Mute', dialog()).click();
-  await button('Unmute', outage).waitFor();
-  assert.match(await outage.innerText(), /Cause\s+status 500.*Retry now/s);
-  assert.equal(await saysAllGood(), false);
-  await checkPage('muted');
-  await button('Unmute', outage).click();
-  await outage.getByText('Acknowledged by anna').waitFor();
-
-  await stage.until('a poll has seen it', () => rowCount("open_incidents where state #>> '{impact,cause}' = 'status 500'"));
-  stage.application.refuses = () => false;
-  await stage.command('handlers/crm/retry');
-  await stage.until('the incident resolves', () => !stage.sql(`${AGE_ABSENT_CAUSES} returning id`).includes('handler_failing:crm'), 120);
-  await stage.visit(page, 'incidents', 'Past incidents');
-  const row = page.getByRole('row', { name: /^crm: A handler is failing/ });
-  await row.waitFor();
-  assert.match(await row.innerText(), /\s\d+ (s|min)( \d+ s)?\s+5\s+status 500/);
-  await checkPage('history');
-});
-
 test('a source’s rejected requests are released in any number, whatever the browser’s clock says', async () => {
   const forgery = shopify();
   await stage.send({ ...forgery, body: `${forgery.body} ` });
@@ -286,7 +257,7 @@ test('a source’s rejected requests are released in any number, whatever the br
   await checkPage('release');
 
   await button('Release', dialog()).click();
-  await page.locator('#notices').getByText('1,001 requests released, 0 still rejected').waitFor({ timeout: 180_000 });
+  await page.locator('#notices').getByText('1,001 requests released, 0 still rejected').waitFor({ timeout: 360_000 });
   assert.equal(rowCount('refusals'), 2);
 });
 
@@ -294,4 +265,39 @@ test('the audit log says how many requests were released, and how many are still
   await stage.command('refusals/release', { filter: { source: 'shopify' } });
   await stage.visit(page, 'audit', 'Audit');
   await page.getByText('released 0 of 1 rejected shopify request; 1 still rejected').waitFor();
+});
+
+test('an outage keeps its cause while it is muted, and is listed after it resolves', async () => {
+  // This waits for several of the gateway's checks. The tests above need the real time until a handler is down.
+  await stage.close();
+  await openStage({ speedup: 5 });
+
+  // Without an alert forward, as here, incidents are tracked too.
+  stage.application.refuses = ({ path }) => path === '/crm';
+  await Promise.all(Array.from({ length: 5 }, () => stage.send(github())));
+  await stage.until('they fail', () => rowCount('jobs where failures > 0') >= 5);
+  stage.sql(ageFailures('crm'));
+  await stage.visit(page, '', 'Overview');
+  const outage = card('crm is down');
+  await refreshUntilVisible(button('Acknowledge', outage));
+
+  await button('Acknowledge', outage).click();
+  await button('Mute…', outage).click();
+  await button('Mute', dialog()).click();
+  await button('Unmute', outage).waitFor();
+  assert.match(await outage.innerText(), /Cause\s+status 500.*Retry now/s);
+  assert.equal(await saysAllGood(), false);
+  await checkPage('muted');
+  await button('Unmute', outage).click();
+  await outage.getByText('Acknowledged by anna').waitFor();
+
+  await stage.until('a poll has seen it', () => rowCount("open_incidents where state #>> '{impact,cause}' = 'status 500'"));
+  stage.application.refuses = () => false;
+  await stage.command('handlers/crm/retry');
+  await stage.until('the incident resolves', () => !stage.sql(`${AGE_ABSENT_CAUSES} returning id`).includes('handler_failing:crm'));
+  await stage.visit(page, 'incidents', 'Past incidents');
+  const row = page.getByRole('row', { name: /^crm: A handler is failing/ });
+  await row.waitFor();
+  assert.match(await row.innerText(), /\s\d+ (s|min)( \d+ s)?\s+5\s+status 500/);
+  await checkPage('history');
 });

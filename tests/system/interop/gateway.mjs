@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { openSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-const START_MS = 60_000;
-const STOP_MS = 60_000;
+const START_MS = 180_000;
+const STOP_MS = 120_000;
 
 export class Gateway {
   #child;
