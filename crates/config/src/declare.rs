@@ -38,7 +38,9 @@ use serde::Serialize;
 
 pub(crate) use macros::{declare, options, settings};
 pub(crate) use reader::{Entry, ReadError, Reader, Table, unless_rejected};
-pub(crate) use value::{Inner, Shown, Size, Value, checked, serialize, shown, values};
+pub(crate) use value::{
+    Inner, Shown, ShownOptions, Size, Value, checked, serialize, shown, values,
+};
 
 /// What is declared about an option or a section.
 #[derive(Clone, Copy)]

@@ -65,7 +65,7 @@ macro_rules! declare {
         $(#[doc = $about])*
         $(#[derive $derives] $(#[$meta])*)?
         $vis struct $name {
-            $($(#[serde(flatten)] pub $base: $base_type,)*)?
+            $($(pub $base: $base_type,)*)?
             $($(#[doc = $doc])* $(#[$attribute])* $field_vis $field: $type,)*
             $($($(#[$part_meta])* $part_vis $part: $part_type,)*)?
             $($($derived)*)?
@@ -217,24 +217,40 @@ macro_rules! settings {
     ) => {
         $crate::declare::declare! {
             $(#[doc = $about])*
-            #[derive(Debug, Clone, serde::Serialize)]
+            #[derive(Debug, Clone)]
             #[allow(unreachable_pub, reason = "most are used in other crates")]
             pub struct $name {
                 $(
                     $(#[doc = $doc])*
                     #[option($($key $(= $value)?),*)]
-                    #[serde(serialize_with = "crate::declare::serialize")]
                     pub $field: $type,
                 )*
             }
             extends { base: $base, $($part: $part_type,)? }
-            derived { #[serde(skip)] unset: Vec<&'static str>, }
+            derived { unset: Vec<&'static str>, }
             unset_in unset
         }
 
         #[allow(unused_imports, unused_mut, unused_variables, reason = "the struct may have no options of its own")]
         const _: () = {
-            use $crate::declare::{Read, ReadError, Reader, Table, per_option};
+            use $crate::declare::{Read, ReadError, Reader, Shown, ShownOptions, Table, per_option};
+
+            // `serialize_with` on each field would compile every serializer's code again for each option.
+            impl serde::Serialize for $name {
+                fn serialize<S: serde::Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+                    #[derive(serde::Serialize)]
+                    struct Flattened<'a> {
+                        #[serde(flatten)]
+                        base: &'a $base,
+                        $(#[serde(flatten)] $part: &'a $part_type,)?
+                        #[serde(flatten)]
+                        own: ShownOptions,
+                    }
+
+                    let own = ShownOptions(vec![$((stringify!($field), Shown::shown(&self.$field))),*]);
+                    serde::Serialize::serialize(&Flattened { base: &self.base, $($part: &self.$part,)? own }, out)
+                }
+            }
 
             impl $name {
                 /// Reads the options that `base` lacks, and lists those with their default in `unset`.

@@ -60,6 +60,15 @@ pub(crate) fn serialize<S: Serializer>(value: &impl Shown, out: S) -> Result<S::
     value.shown().serialize(out)
 }
 
+/// The names and shown values of several options. They are serialised as a map, in this order.
+pub(crate) struct ShownOptions(pub(crate) Vec<(&'static str, Option<toml::Value>)>);
+
+impl Serialize for ShownOptions {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        out.collect_map(self.0.iter().map(|(name, value)| (name, value)))
+    }
+}
+
 /// Implements [`Value`] for a type that needs a conversion after serde has parsed it.
 ///
 /// - `$kind` is the type's name in the reference.
