@@ -32,7 +32,7 @@ impl JobSelection {
             Uuid::from_u128(id.as_u128().saturating_sub(1))
         });
         (
-            self.delivery.unwrap_or(Uuid::nil()),
+            self.delivery.unwrap_or_default(),
             self.delivery.unwrap_or(newest),
         )
     }
