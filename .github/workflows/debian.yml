@@ -112,4 +112,4 @@ jobs:
       - name: Leave only compiled crates for the cache
         if: ${{ !cancelled() && inputs.save-cache }}
         run: |
-          [[ ! -d target ]] || find target -mindepth 1 -maxdepth 1 -type d ! -name debug ! -name lint -exec rm -rf {} +
+          [[ ! -d target ]] || find target -mindepth 1 -maxdepth 1 -type d ! -name debug -exec rm -rf {} +
