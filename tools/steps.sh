@@ -61,17 +61,22 @@ list_failures() {
   done <"$HOOKGATE_STEP_LOGS/failed"
 }
 
-# Waits for the steps in the background, reports, and exits. The outermost script's status covers all steps.
+# Waits for the steps in the background. The outermost script then reports, and fails if any step has failed.
 finish() {
   wait
-  "$is_outermost" || exit 0
+  "$is_outermost" || return 0
 
   echo
   python3 -B tools/steps/report.py "$HOOKGATE_STEP_LOGS"
   if any_step_failed; then
     list_failures
-    exit 1
+    return 1
   fi
   printf '\nAll steps passed.\n'
-  exit 0
+}
+
+exit_if_any_failed() {
+  any_step_failed || return 0
+  finish
+  exit 1
 }
