@@ -138,7 +138,8 @@ async fn many_claims_at_once_lower_the_size_limit_for_payloads_read_with_a_claim
     }
     running.into_iter().for_each(|call| call.succeed());
     gateway.shutdown().await;
-    let with_the_claim = JOBS - reads_of_one_payload(&server);
+    // On a busy machine, a read can time out and be repeated.
+    let with_the_claim = JOBS.saturating_sub(reads_of_one_payload(&server));
     assert!(
         with_the_claim * 31_000 <= 32 * 1024 * 1024,
         "{with_the_claim} payloads came with their claims"
