@@ -4,6 +4,8 @@
 #
 # If one such script calls another, they share one folder of logs, and only the outer one reports.
 
+set -o pipefail
+
 stop_process_tree() {
   local children child
   children="$(pgrep -P "$1")" || true
