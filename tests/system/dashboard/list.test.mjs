@@ -256,6 +256,8 @@ test('a delivery is replayed from the preview, and the keys go on from where it 
   await button('Replay').click();
   await preview().getByText('Handled by').waitFor();
   await lists('c');
+  // The dialog takes the keys until the whole page has been refreshed.
+  await page.getByRole('dialog').waitFor({ state: 'hidden' });
   await page.keyboard.press('j');
   await previews('evt-c');
 });
