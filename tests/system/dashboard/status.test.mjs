@@ -38,7 +38,7 @@ sign = "none"
 const copyRejectedRequest = (copies) => `
   update hookgate.refusals set reason = 'secret_corrected' where source = (select id from hookgate.sources where name = 'stripe');
   insert into hookgate.refusals
-  select (left(id::text, 32) || lpad(to_hex(n), 4, '0'))::uuid, source, received_at, reason, peer, method, base, target, headers,
+  select (left(id::text, 24) || lpad(to_hex(n), 12, '0'))::uuid, source, received_at, reason, peer, method, base, target, headers,
          body, data_key, bytes
     from hookgate.refusals, generate_series(1, ${copies}) n where reason = 'secret_corrected'`;
 
