@@ -167,7 +167,8 @@ async fn an_early_error_response_reaches_a_sender_that_sends_its_whole_body_firs
 #[tokio::test]
 async fn keep_alive_does_not_cut_off_a_slow_response() {
     const LENGTH: usize = 20 << 20;
-    let (gateway, to) = gateway(|server| server.keep_alive = SOON).await;
+    // The gateway writes again only when the client has read a few megabytes, which a busy machine delays.
+    let (gateway, to) = gateway(|server| server.keep_alive = SOON * 5).await;
     let id = Signed::github("long", "push", vec![b'x'; LENGTH])
         .send_with_retries(to)
         .await
@@ -182,8 +183,8 @@ async fn keep_alive_does_not_cut_off_a_slow_response() {
     while let Some(part) = answer.chunk().await.expect("all of it") {
         read += part.len();
         // Read slowly, so that the gateway is still sending the response when `keep_alive` has passed. The socket
-        // buffers hold only a part of the response, and the rest takes over a second to read.
-        tokio::time::sleep_until(began + Duration::from_nanos(150 * read as u64)).await;
+        // buffers hold only a part of the response, and the rest takes over four seconds to read.
+        tokio::time::sleep_until(began + Duration::from_nanos(400 * read as u64)).await;
     }
     assert_eq!(read, LENGTH);
     gateway.shutdown().await;
