@@ -4,8 +4,9 @@ mod batch;
 mod fallback;
 
 use crate::identity::{self, FormerKey, Identity};
-use crate::object::{Object, ObjectReader, is_compound};
+use crate::object::{Object, is_compound};
 use crate::pointers::{Pointers, Prepared};
+use crate::record::{Record, RecordReader};
 use crate::values::{ValueReader, Values};
 use crate::view::View;
 use crate::{Locate, Provider, Reject, Repeated, Scheme, fingerprint, version};
@@ -41,7 +42,7 @@ pub struct Event {
     /// Whether the event type came from an unsigned header, and the signed body looks like an event of another type. If
     /// so, somebody may have changed the header.
     pub type_contradicted: bool,
-    /// Events with the same key are processed in sequence. It names the event's object or a parent of that object.
+    /// The provider's usual key for the event. It names the event's record, or something wider such as a repository.
     pub ordering_key: Option<String>,
     /// The version of the object that the event is about, which increases with each change. It is an integer from the
     /// provider, or a timestamp in microseconds.
@@ -49,6 +50,10 @@ pub struct Event {
     pub version: Option<i64>,
     /// The object whose state the event reports. An event without one never replaces another, and is never replaced.
     pub object: Option<Box<Object>>,
+    /// The record that the event is about. The events of one record must run in order.
+    pub record: Option<Record>,
+    /// Whether the sender uses the content of the response to this event, as Slack does for a slash command.
+    pub awaits_response: bool,
     /// Whether the event reports several objects, as a WhatsApp entry with several statuses does. No event replaces it.
     pub is_compound: bool,
     /// The SHA-256 hash of the event's content, excluding fields that change between the provider's retries.
@@ -58,12 +63,12 @@ pub struct Event {
 /// Returns the events of an authentic request: one, unless the provider sends batches.
 pub(crate) fn events(provider: &Provider, view: &View<'_>) -> Result<Vec<Event>, Reject> {
     let batch = batch::split(provider, view)?;
-    let Prepared { pointers, objects } = Pointers::for_events(provider, batch.is_some());
+    let Prepared { pointers, records } = Pointers::for_events(provider, batch.is_some());
     let reader = ValueReader::new(view, pointers);
 
     let Some(Batch { array, elements }) = batch else {
         let fingerprint = request_fingerprint(provider, view);
-        let event = read_event(provider, objects, &reader, None, fingerprint)?;
+        let event = read_event(provider, records, &reader, None, fingerprint)?;
         return Ok(vec![fallback::fill_in(provider, view, event)]);
     };
 
@@ -73,7 +78,7 @@ pub(crate) fn events(provider: &Provider, view: &View<'_>) -> Result<Vec<Event>,
         let element = Element { index, array, text };
         events.push(read_event(
             provider,
-            objects,
+            records,
             &reader,
             Some(element),
             fingerprint,
@@ -96,39 +101,38 @@ fn request_fingerprint(provider: &Provider, view: &View<'_>) -> [u8; 32] {
     }
 }
 
-/// See [`Provider::objects_at`].
-pub(crate) fn objects_at(
+/// See [`Provider::events_at`].
+pub(crate) fn events_at(
     provider: &Provider,
     view: &View<'_>,
     pointers: &[Option<&str>],
-) -> Vec<Option<Object>> {
+) -> Vec<Option<Event>> {
     let is_batch = pointers.iter().any(Option::is_some);
     let prepared = Pointers::for_events(provider, is_batch);
     let reader = ValueReader::new(view, &prepared.pointers);
 
-    // An event's position and fingerprint have no effect on its object, so they get placeholders.
-    let object_of = |text| {
+    let event_of = |text| {
         let element = Option::map(text, |text| Element {
             index: 0,
             array: "",
             text,
         });
-        let mut event = read_event(provider, &prepared.objects, &reader, element, [0; 32]).ok()?;
-        if element.is_none() {
-            event = fallback::fill_in(provider, view, event);
-        }
-        event.object.map(|object| *object)
+        let event = read_event(provider, &prepared.records, &reader, element, [0; 32]).ok()?;
+        Some(match element {
+            Some(_) => event,
+            None => fallback::fill_in(provider, view, event),
+        })
     };
     elements_of(view, pointers)
         .into_iter()
-        .map(object_of)
+        .map(event_of)
         .collect()
 }
 
 /// Reads the metadata of one event: an element of a batch, or else the whole request.
 fn read_event<'v>(
     provider: &Provider,
-    objects: &ObjectReader,
+    records: &RecordReader,
     reader: &ValueReader<'v, '_>,
     element: Option<Element<'v>>,
     fingerprint: [u8; 32],
@@ -156,10 +160,12 @@ fn read_event<'v>(
         ordering_key: values.first(provider.ordering_key)?,
         version: first_version(&values, provider.version)?,
         object: None,
+        record: None,
+        awaits_response: false,
         is_compound: element.is_some_and(|element| is_compound(provider, element.text)),
         fingerprint,
     };
-    Ok(objects.add_object(event, &values))
+    Ok(records.add_object_and_record(event, &values))
 }
 
 /// Returns whether fields in the body indicate an event type other than `event_type`.

@@ -1,7 +1,7 @@
 //! Reads ordering keys and versions from custom locations in a request, instead of the provider's defaults.
 
 use crate::coding::decoded;
-use crate::event::{Event, elements_of, events, first_version};
+use crate::event::{Event, elements_of, events, events_at, first_version};
 use crate::pointers::Pointers;
 use crate::values::ValueReader;
 use crate::view::View;
@@ -76,17 +76,27 @@ impl Provider {
     /// refused request again, never to act on it. The list is empty if the request could not be accepted whatever its
     /// signature, for example because it has too many events.
     pub fn claimed_events(&self, request: &Request<'_>) -> Vec<Event> {
+        self.read_events(request, |view| events(self, view).unwrap_or_default())
+    }
+
+    /// Reads the events of a stored request again, without verifying or hashing it. Returns one entry for each of
+    /// `pointers`, which locate the events as in [`Event::pointer`]. Their positions and fingerprints are placeholders.
+    #[doc(hidden)]
+    pub fn events_at(
+        &self,
+        request: &Request<'_>,
+        pointers: &[Option<&str>],
+    ) -> Vec<Option<Event>> {
+        self.read_events(request, |view| events_at(self, view, pointers))
+    }
+
+    fn read_events<T>(&self, request: &Request<'_>, read: impl FnOnce(&View<'_>) -> T) -> T {
         let plain = Request {
             body: &decoded(request),
             ..*request
         };
-        let view = View::new(
-            self,
-            &plain,
-            self.scheme.family(self.families, request.headers),
-        )
-        .for_events(self);
-        events(self, &view).unwrap_or_default()
+        let family = self.scheme.family(self.families, request.headers);
+        read(&View::new(self, &plain, family).for_events(self))
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
 
 use crate::json::{Need, Wanted};
-use crate::object::ObjectReader;
+use crate::record::RecordReader;
 use crate::{Locate, Provider};
 
 /// A JSON pointer, and what a location needs to know about the value there.
@@ -76,7 +76,7 @@ pub(crate) struct Pointers {
 /// All that is prepared once to read a provider's events.
 pub(crate) struct Prepared {
     pub(crate) pointers: Pointers,
-    pub(crate) objects: ObjectReader,
+    pub(crate) records: RecordReader,
 }
 
 impl Pointers {
@@ -133,16 +133,16 @@ impl Pointers {
         }
 
         let type_signs: Vec<Locate> = provider.type_signs.iter().map(|sign| sign.at).collect();
-        let objects = ObjectReader::new(provider);
+        let records = RecordReader::new(provider);
         let pointers = Self::new(
             is_batch,
-            &[&lists.concat(), &type_signs, &objects.locations()],
+            &[&lists.concat(), &type_signs, &records.locations()],
         );
 
         let mut cache = CACHE.write().unwrap_or_else(PoisonError::into_inner);
         let prepared: &'static Prepared = cache
             .entry(key)
-            .or_insert_with(|| Box::leak(Box::new(Prepared { pointers, objects })));
+            .or_insert_with(|| Box::leak(Box::new(Prepared { pointers, records })));
         prepared
     }
 }

@@ -13,9 +13,9 @@ pub(super) fn fill_in(provider: &Provider, view: &View<'_>, known: Event) -> Eve
     let Some(view) = view.fallback(provider) else {
         return known;
     };
-    let Prepared { pointers, objects } = Pointers::for_events(provider, false);
+    let Prepared { pointers, records } = Pointers::for_events(provider, false);
     let reader = ValueReader::new(&view, pointers);
-    let Ok(found) = read_event(provider, objects, &reader, None, known.fingerprint) else {
+    let Ok(found) = read_event(provider, records, &reader, None, known.fingerprint) else {
         return known;
     };
 
@@ -39,6 +39,8 @@ pub(super) fn fill_in(provider: &Provider, view: &View<'_>, known: Event) -> Eve
         ordering_key: known.ordering_key.or(found.ordering_key),
         version: known.version.or(found.version),
         object: known.object.or(found.object),
+        record: known.record.or(found.record),
+        awaits_response: known.awaits_response || found.awaits_response,
         ..identified
     }
 }

@@ -1,7 +1,7 @@
 //! The object that an event describes, and how to tell which of two events has its newer state.
 //!
-//! An ordering key says which events run in sequence, and often names a parent such as a repository. An event may
-//! replace another only if both have the same [`Object`].
+//! An event may replace another only if both have the same [`Object`]. Which events wait for each other depends on their
+//! [`crate::Record`].
 
 mod catalogue;
 mod compound;
@@ -13,6 +13,7 @@ mod rule;
 pub(crate) use compound::is_compound;
 pub use payload::Payload;
 pub(crate) use reader::ObjectReader;
+pub(crate) use rule::{RANK_CREATED, RANK_DELETED, Types, matches};
 
 use crate::Event;
 

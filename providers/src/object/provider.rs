@@ -2,8 +2,7 @@
 
 use super::{Object, ObjectReader, Objects, catalogue, payload};
 use crate::pointers::Pointers;
-use crate::view::View;
-use crate::{Locate, Provider, Request, decoded, event};
+use crate::{Locate, Provider, Request};
 
 impl Provider {
     /// How this provider's events get their object.
@@ -95,21 +94,13 @@ impl Provider {
         request: &Request<'_>,
         pointers: &[Option<&str>],
     ) -> Vec<Option<Object>> {
-        if Pointers::for_events(self, false).objects.objects() == Objects::Unknown {
+        let objects = Pointers::for_events(self, false).records.objects();
+        if objects.objects() == Objects::Unknown {
             return vec![None; pointers.len()];
         }
 
-        let plain = Request {
-            body: &decoded(request),
-            ..*request
-        };
-        let view = View::new(
-            self,
-            &plain,
-            self.scheme.family(self.families, request.headers),
-        )
-        .for_events(self);
-        event::objects_at(self, &view, pointers)
+        let events = self.events_at(request, pointers).into_iter();
+        events.map(|event| Some(*event?.object?)).collect()
     }
 
     /// Describes for people where the objects are found, one rule per entry. The first rule that matches applies.

@@ -16,6 +16,8 @@ pub(crate) struct ObjectReader {
     rules: &'static [Rule],
     /// Whether the rules apply only to events that have an ordering key. See [`catalogue::is_keyed`].
     is_keyed: bool,
+    /// Whether the provider is built in, and the user has neither chosen nor removed its ordering key.
+    has_default_key: bool,
     /// Whether the user has chosen the ordering key, which then counts as the object. The rules then only supply versions.
     has_custom_key: bool,
     /// The provider's own event type. Rules refer to it even if a source configures another.
@@ -37,6 +39,7 @@ impl ObjectReader {
             provider: provider.name,
             rules: rules_of.map_or(&[], |built_in| catalogue::rules(built_in.name)),
             is_keyed: catalogue::is_keyed(provider.name),
+            has_default_key,
             has_custom_key,
             event_type: rules_of.map_or(&[], |built_in| built_in.event_type),
             default_version_of: built_in
@@ -45,7 +48,20 @@ impl ObjectReader {
         }
     }
 
-    pub(super) fn objects(&self) -> Objects {
+    pub(crate) fn has_default_key(&self) -> bool {
+        self.has_default_key
+    }
+
+    pub(crate) fn has_default_version(&self) -> bool {
+        self.default_version_of.is_some()
+    }
+
+    /// The event type that rules refer to. It is empty if the event has none.
+    pub(crate) fn event_type(&self, values: &Values<'_>) -> Result<String, Repeated> {
+        Ok(values.first(self.event_type)?.unwrap_or_default())
+    }
+
+    pub(crate) fn objects(&self) -> Objects {
         match self.rules {
             _ if self.has_custom_key => Objects::OrderingKey,
             [] => Objects::Unknown,
@@ -71,7 +87,7 @@ impl ObjectReader {
     }
 
     /// Converts a version to one unit, for the providers that mix units.
-    pub(super) fn comparable(&self, version: i64) -> i64 {
+    pub(crate) fn comparable(&self, version: i64) -> i64 {
         let is_in_seconds = (MAX_UNIX_SECONDS / 1_000..MAX_UNIX_SECONDS).contains(&version);
         match self.default_version_of {
             // A snapshot event has whole seconds. With its fraction, a thin event would beat a later snapshot event.
@@ -120,7 +136,7 @@ impl ObjectReader {
             return Ok(None);
         }
 
-        let event_type = values.first(self.event_type)?.unwrap_or_default();
+        let event_type = self.event_type(values)?;
         for rule in self
             .rules
             .iter()

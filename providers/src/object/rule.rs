@@ -9,14 +9,14 @@ use crate::values::Values;
 use crate::{Locate, Repeated};
 
 /// Patterns for event types. A `*` at the start or the end matches any text.
-pub(super) type Types = &'static [&'static str];
+pub(crate) type Types = &'static [&'static str];
 
 /// The statuses of an object, in groups. The object never returns to an earlier group.
 pub(super) type Statuses = &'static [&'static [&'static str]];
 
-const RANK_CREATED: u8 = 0;
+pub(crate) const RANK_CREATED: u8 = 0;
 const RANK_FIRST_STATUS: u8 = 1;
-pub(super) const RANK_DELETED: u8 = u8::MAX;
+pub(crate) const RANK_DELETED: u8 = u8::MAX;
 
 /// Where an object's version comes from.
 #[derive(Clone, Copy)]
@@ -251,7 +251,7 @@ impl Rule {
     }
 }
 
-pub(super) fn matches(patterns: Types, event_type: &str) -> bool {
+pub(crate) fn matches(patterns: Types, event_type: &str) -> bool {
     patterns.iter().any(
         |pattern| match (pattern.strip_suffix('*'), pattern.strip_prefix('*')) {
             (Some(start), _) => event_type.starts_with(start),

@@ -1,0 +1,5 @@
+//! TODO
+
+use crate::record::rule::Records;
+
+pub(super) const RECORDS: &[(&str, Records)] = &[];
