@@ -47,7 +47,9 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     // <https://github.com/Adyen/adyen-node-api-library/blob/HEAD/src/typings/transferWebhooks/transferData.ts>
     (
         "adyen",
-        &[Rule::new(Lit("transfer"), Root("/data/id")).on(&["balancePlatform.transfer.*"])],
+        &[Rule::new(Lit("transfer"), Root("/data/id"))
+            .on(&["balancePlatform.transfer.*"])
+            .life(&["*.created"], &[])],
     ),
     // <https://airtable.com/developers/web/api/webhooks-overview>
     ("airtable", &[object("webhook", "/webhook/id")]),
@@ -93,7 +95,8 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
                 "store/product/created",
                 "store/product/updated",
                 "store/product/deleted",
-            ])],
+            ])
+            .life(&["*/created"], &[])],
     ),
     // <https://buildkite.com/docs/webhooks/build-events>
     // <https://buildkite.com/docs/webhooks/job-events>
@@ -109,7 +112,22 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
         ],
     ),
     // <https://github.com/clerk/javascript/blob/HEAD/packages/backend/src/api/resources/Webhooks.ts>
-    ("clerk", &[DATA]),
+    (
+        "clerk",
+        &[DATA.life(
+            &[
+                "user.created",
+                "organization.created",
+                "organizationDomain.created",
+                "organizationInvitation.created",
+                "organizationMembership.created",
+                "permission.created",
+                "role.created",
+                "subscription.created",
+            ],
+            &[],
+        )],
+    ),
     // <https://github.com/hellosign/hellosign-openapi/blob/HEAD/openapi.yaml>
     (
         "dropbox-sign",
@@ -151,13 +169,21 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     (
         "gocardless",
         &[
-            object("payment", "/links/payment").on(&["payments.*"]),
-            object("mandate", "/links/mandate").on(&["mandates.*"]),
+            object("payment", "/links/payment")
+                .on(&["payments.*"])
+                .life(&["*.created"], &[]),
+            object("mandate", "/links/mandate")
+                .on(&["mandates.*"])
+                .life(&["*.created"], &[]),
             object("subscription", "/links/subscription")
                 .on(&["subscriptions.*"])
-                .except(&["*.payment_created"]),
+                .except(&["*.payment_created"])
+                .life(&["*.created"], &[]),
             object("payout", "/links/payout").on(&["payouts.*"]),
-            object("refund", "/links/refund").on(&["refunds.*"]).child(),
+            object("refund", "/links/refund")
+                .on(&["refunds.*"])
+                .life(&["*.created"], &[])
+                .child(),
         ],
     ),
     // <https://developers.hubspot.com/docs/apps/legacy-apps/public-apps/create-generic-webhook-subscriptions>
@@ -173,6 +199,7 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
             .child(),
             typed(HUBSPOT_TYPE, "/objectId")
                 .on(&["*.creation", "*.deletion", "*.restore"])
+                .life(&["*.creation"], &["*.deletion"])
                 .account(&[Json("/portalId")])
                 .child(),
         ],
@@ -180,15 +207,17 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     // <https://github.com/Increase/increase-typescript/blob/HEAD/src/resources/events.ts>
     (
         "increase",
-        &[typed(
-            Before(".", &Json("/category")),
-            "/associated_object_id",
-        )],
+        &[
+            typed(Before(".", &Json("/category")), "/associated_object_id")
+                .life(&["*.created"], &[]),
+        ],
     ),
     // <https://docs.lemonsqueezy.com/help/webhooks/webhook-requests>
     (
         "lemonsqueezy",
-        &[typed(Json("/data/type"), "/data/id").state("/data")],
+        &[typed(Json("/data/type"), "/data/id")
+            .state("/data")
+            .life(&["*_created"], &[])],
     ),
     // <https://github.com/linear/linear/blob/HEAD/packages/sdk/src/schema.graphql>
     (
@@ -209,24 +238,45 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     // <https://docs.moderntreasury.com/reference/events>
     (
         "modern-treasury",
-        &[typed(First(&[Json("/data/object"), Lit("object")]), "/data/id").state("/data")],
+        &[
+            typed(First(&[Json("/data/object"), Lit("object")]), "/data/id")
+                .state("/data")
+                .life(&["created"], &[]),
+        ],
     ),
     // <https://github.com/mollie/mollie-api-php/blob/HEAD/src/Resources/WebhookEvent.php>
-    ("mollie", &[typed(TYPE, "/entityId").except(&["hook.ping"])]),
+    (
+        "mollie",
+        &[typed(TYPE, "/entityId")
+            .except(&["hook.ping"])
+            .life(&["*.created"], &[])],
+    ),
     // <https://github.com/muxinc/mux-node-sdk/blob/HEAD/src/resources/webhooks/webhooks.ts>
     (
         "mux",
         &[
-            typed(First(&[Json("/object/type"), Lit("object")]), "/object/id").except(&[
-                "video.asset.track.*",
-                "video.asset.static_rendition.*",
-                "video.live_stream.simulcast_target.*",
-                "video.space.broadcast.*",
-            ]),
+            typed(First(&[Json("/object/type"), Lit("object")]), "/object/id")
+                .except(&[
+                    "video.asset.track.*",
+                    "video.asset.static_rendition.*",
+                    "video.live_stream.simulcast_target.*",
+                    "video.space.broadcast.*",
+                ])
+                .life(
+                    &[
+                        "video.asset.created",
+                        "video.live_stream.created",
+                        "video.upload.created",
+                    ],
+                    &[],
+                ),
         ],
     ),
     // <https://github.com/makenotion/notion-sdk-js/blob/HEAD/src/api-endpoints/webhooks.ts>
-    ("notion", &[typed(TYPE, "/entity/id")]),
+    (
+        "notion",
+        &[typed(TYPE, "/entity/id").life(&["*.created"], &[])],
+    ),
     // <https://github.com/openai/openai-node/blob/HEAD/src/resources/webhooks/webhooks.ts>
     (
         "openai",
@@ -265,7 +315,8 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
                 &Json("/event/data/type"),
             ),
             Json("/event/data/id"),
-        )],
+        )
+        .life(&["incident.triggered", "service.created"], &[])],
     ),
     // <https://github.com/paypal/paypal-rest-api-specifications/blob/HEAD/openapi/notifications_webhooks_v1.json>
     // <https://developer.paypal.com/docs/disputes/webhooks/>
@@ -274,11 +325,13 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
         &[
             object("dispute", "/resource/dispute_id")
                 .unless(&[Json("/resource/id")])
+                .life(&["*.CREATED"], &[])
                 .state("/resource"),
             typed(
                 First(&[Json("/resource_type"), Lit("resource")]),
                 "/resource/id",
             )
+            .life(&["*.CREATED"], &[])
             .state("/resource"),
         ],
     ),
@@ -288,7 +341,19 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
         &[object("transactions", "/item_id").on(&["TRANSACTIONS.SYNC_UPDATES_AVAILABLE"])],
     ),
     // <https://github.com/polarsource/polar-js/tree/HEAD/src/models/components>
-    ("polar", &[DATA.except(&["customer.state_changed"])]),
+    (
+        "polar",
+        &[DATA.except(&["customer.state_changed"]).life(
+            &[
+                "checkout.created",
+                "customer.created",
+                "order.created",
+                "product.created",
+                "subscription.created",
+            ],
+            &[],
+        )],
+    ),
     // <https://blogs.a.intuit.com/2025/11/12/upcoming-change-to-webhooks-payload-structure>
     (
         "quickbooks",
@@ -301,12 +366,14 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
                 ]),
                 "/intuitentityid",
             )
-            .account(&[Json("/intuitaccountid")]),
+            .account(&[Json("/intuitaccountid")])
+            .life(&["*.created.v1"], &["*.deleted.v1"]),
             typed(
                 Json("/eventNotifications/0/dataChangeEvent/entities/0/name"),
                 "/eventNotifications/0/dataChangeEvent/entities/0/id",
             )
             .account(&[Json("/eventNotifications/0/realmId")])
+            .life(&["*.Create"], &["*.Delete"])
             .unless(&[
                 IfPresent("/eventNotifications/1", "another company"),
                 IfPresent(
@@ -356,7 +423,17 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
         ],
     ),
     // <https://docs.recurly.com/v1.3/docs/subscription-notifications>
-    ("recurly", &[typed(Json("/object_type"), "/id")]),
+    (
+        "recurly",
+        &[typed(Json("/object_type"), "/id").life(
+            &[
+                "account.created",
+                "subscription.created",
+                "*invoice.created",
+            ],
+            &[],
+        )],
+    ),
     // <https://replicate.com/docs/topics/webhooks/receive-webhook>
     (
         "replicate",
@@ -371,7 +448,8 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
         "resend",
         &[DATA
             .on(&["contact.*", "domain.*"])
-            .except(&["contact.topics.*"])],
+            .except(&["contact.topics.*"])
+            .life(&["*.created"], &[])],
     ),
     // <https://www.revenuecat.com/docs/integrations/webhooks/event-types-and-fields>
     (
@@ -403,17 +481,22 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     // <https://docs.sentry.io/integrations/integration-platform/webhooks/issues/>
     (
         "sentry",
-        &[object("issue", "/data/issue/id").on(&["issue.*"])],
+        &[object("issue", "/data/issue/id")
+            .on(&["issue.*"])
+            .life(&["issue.created"], &[])],
     ),
     // <https://github.com/square/square-nodejs-sdk/tree/HEAD/src/api/types>
     // <https://developer.squareup.com/reference/square/webhooks/order.updated>
     // <https://developer.squareup.com/reference/square/webhooks/payment.updated>
     // <https://developer.squareup.com/reference/square/webhooks/refund.updated>
+    // An invoice's own `version` is a counter. It can't be used, because it is lower than every time that has been stored
+    // as that invoice's version.
     (
         "square",
         &[
             object("order", "/data/id")
                 .on(&["order.created", "order.updated"])
+                .life(&["*.created"], &[])
                 .account(&[Json("/merchant_id")]),
             typed(Json("/data/type"), "/data/id")
                 .on(&[
@@ -424,6 +507,7 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
                     "subscription.*",
                 ])
                 .except(&["customer.custom_attribute*"])
+                .life(&["*.created"], &[])
                 .changed_at(&[
                     Json("/data/object/payment/updated_at"),
                     Json("/data/object/refund/updated_at"),
@@ -465,7 +549,9 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     // <https://developer.xero.com/documentation/webhooks/overview>
     (
         "xero",
-        &[typed(Json("/eventCategory"), "/resourceId").account(&[Json("/tenantId")])],
+        &[typed(Json("/eventCategory"), "/resourceId")
+            .account(&[Json("/tenantId")])
+            .life(&["*.CREATE"], &[])],
     ),
 ];
 

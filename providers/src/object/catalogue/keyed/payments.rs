@@ -38,19 +38,21 @@ pub(super) const RULES: Table = &[
     // <https://github.com/lithic-com/lithic-node/blob/HEAD/src/resources/webhooks.ts>
     (
         "lithic",
-        &[typed(Before(".", &Json("/event_type")), "/token").on(&[
-            "book_transfer_transaction.*",
-            "card_transaction.updated",
-            "claim.*",
-            "dispute.updated",
-            "dispute_transaction.*",
-            "external_bank_account.*",
-            "external_payment.*",
-            "financial_account.*",
-            "internal_transaction.*",
-            "management_operation.*",
-            "payment_transaction.*",
-        ])],
+        &[typed(Before(".", &Json("/event_type")), "/token")
+            .on(&[
+                "book_transfer_transaction.*",
+                "card_transaction.updated",
+                "claim.*",
+                "dispute.updated",
+                "dispute_transaction.*",
+                "external_bank_account.*",
+                "external_payment.*",
+                "financial_account.*",
+                "internal_transaction.*",
+                "management_operation.*",
+                "payment_transaction.*",
+            ])
+            .life(&["*.created"], &[])],
     ),
     // <https://github.com/onfido/onfido-openapi-spec/tree/HEAD/schemas/webhooks>
     (
@@ -82,11 +84,13 @@ pub(super) const RULES: Table = &[
                         &["transfer.reversed"],
                     ],
                 ),
-            object("subscription", "/data/subscription_code").on(&[
-                "subscription.create",
-                "subscription.not_renew",
-                "subscription.disable",
-            ]),
+            object("subscription", "/data/subscription_code")
+                .on(&[
+                    "subscription.create",
+                    "subscription.not_renew",
+                    "subscription.disable",
+                ])
+                .life(&["subscription.create"], &[]),
             object("dispute", "/data/id")
                 .on(&["charge.dispute.*"])
                 .version(&[Json("/data/updated_at")])
@@ -124,12 +128,14 @@ pub(super) const RULES: Table = &[
     // <https://docs.sumsub.com/docs/user-verification-webhooks>
     (
         "sumsub",
-        &[object("applicant", "/applicantId").on(&[
-            "applicantCreated",
-            "applicantPending",
-            "applicantOnHold",
-            "applicantReviewed",
-        ])],
+        &[object("applicant", "/applicantId")
+            .on(&[
+                "applicantCreated",
+                "applicantPending",
+                "applicantOnHold",
+                "applicantReviewed",
+            ])
+            .life(&["applicantCreated"], &[])],
     ),
     // Type 1 reports an order's status. The fields are from third parties' code and their copies of TikTok's example.
     (
