@@ -27,6 +27,7 @@ mod object_versions;
 mod objects;
 mod payloads;
 mod provider_keys;
+mod records;
 mod related_events;
 mod repeated_keys;
 mod request;

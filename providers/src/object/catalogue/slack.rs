@@ -63,19 +63,22 @@ pub(super) const RULES: &[Rule] = &[
         ],
         Json("/event/user/id"),
     )
-    .state("/event/user"),
+    .state("/event/user")
+    .life(&["team_join"], &[]),
     event("dnd_status", &["dnd_updated*"], USER),
     event(
         "subteam",
         &["subteam_created", "subteam_updated"],
         Json("/event/subteam/id"),
     )
-    .state("/event/subteam"),
+    .state("/event/subteam")
+    .life(&["subteam_created"], &[]),
     event(
         "file",
         &["file_created", "file_change", "file_deleted"],
         Json("/event/file_id"),
-    ),
+    )
+    .life(&["file_created"], &["file_deleted"]),
     event(
         "file_share",
         &["file_shared", "file_unshared"],

@@ -15,6 +15,7 @@ pub(super) const RULES: Table = &[
         &[
             object("call", "/data/id")
                 .on(&["call.created", "call.answered", "call.hungup", "call.ended"])
+                .life(&["call.created"], &[])
                 .statuses(
                     Json("/event"),
                     &[
@@ -268,6 +269,7 @@ pub(super) const RULES: Table = &[
         "retell",
         &[object("call", "/call/call_id")
             .on(&["call_started", "call_ended", "call_analyzed"])
+            .life(&["call_started"], &[])
             .latest_of(&[Json("/call/end_timestamp"), Json("/call/start_timestamp")])
             .statuses(
                 Json("/event"),

@@ -1,0 +1,5 @@
+//! Tests which record each event is about.
+
+mod development;
+mod messaging;
+mod payments;
