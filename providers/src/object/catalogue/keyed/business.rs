@@ -17,13 +17,15 @@ pub(super) const RULES: Table = &[
     // <https://developers.acuityscheduling.com/docs/webhooks>
     (
         "acuity",
-        &[Rule::new(Lit("appointment"), Form("id")).on(&[
-            "scheduled",
-            "rescheduled",
-            "canceled",
-            "changed",
-            "appointment.*",
-        ])],
+        &[Rule::new(Lit("appointment"), Form("id"))
+            .on(&[
+                "scheduled",
+                "rescheduled",
+                "canceled",
+                "changed",
+                "appointment.*",
+            ])
+            .life(&["scheduled", "appointment.scheduled"], &[])],
     ),
     // A third party's copy of the schema:
     // <https://github.com/api-evangelist/ashby/blob/main/openapi/ashby-webhook-payloads-api-openapi.yml>
@@ -36,7 +38,8 @@ pub(super) const RULES: Table = &[
                 "candidateHire",
                 "candidateStageChange",
             ])
-            .state("/data/application")],
+            .state("/data/application")
+            .life(&["applicationSubmit"], &[])],
     ),
     // An update names one attribute.
     // <https://docs.attio.com/rest-api/webhook-reference/record-events/recordupdated>

@@ -22,15 +22,19 @@ pub(super) const RULES: Table = &[
     (
         "chatwoot",
         &[
-            chatwoot("conversation").on(&[
-                "conversation_created",
-                "conversation_updated",
-                "conversation_status_changed",
-            ]),
+            chatwoot("conversation")
+                .on(&[
+                    "conversation_created",
+                    "conversation_updated",
+                    "conversation_status_changed",
+                ])
+                .life(&["conversation_created"], &[]),
             chatwoot("message")
                 .on(&["message_created", "message_updated"])
                 .child(),
-            chatwoot("contact").on(&["contact_created", "contact_updated"]),
+            chatwoot("contact")
+                .on(&["contact_created", "contact_updated"])
+                .life(&["contact_created"], &[]),
         ],
     ),
     // <https://docs.dixa.io/docs/webhooks-payloads>
@@ -46,7 +50,8 @@ pub(super) const RULES: Table = &[
             "CONVERSATION_PENDING",
             "CONVERSATION_CLOSED",
         ])
-        .account(&[Json("/organization/id")])],
+        .account(&[Json("/organization/id")])
+        .life(&["CONVERSATION_CREATED"], &[])],
     ),
     // The payload is an event like those of `front-rule`. A deleted conversation can be restored.
     // A third party's schema:
