@@ -1,16 +1,19 @@
 //! GitLab's objects: <https://docs.gitlab.com/user/project/integrations/webhook_events/>
 
 use crate::Locate::{self, If, Join, Json, Lit};
-use crate::locate::Condition::OneOf;
+use crate::locate::Condition::{IsNot, OneOf};
 use crate::object::rule::{Rule, Statuses, object};
 
 const PROJECT: &[Locate] = &[Json("/project/id"), Json("/project_id")];
 const ATTRIBUTES: Rule =
     Rule::new(Json("/object_kind"), Json("/object_attributes/id")).state("/object_attributes");
 
+/// A job that has not started can move between the statuses of the second group in either direction. A retry of an earlier
+/// job also sets it back to `created`, but it then leaves that status again:
+/// <https://github.com/gitlabhq/gitlabhq/blob/00726ccc3c50/app/models/commit_status.rb>
 const JOB_STATUSES: Statuses = &[
+    &["created"],
     &[
-        "created",
         "manual",
         "scheduled",
         "skipped",
@@ -39,7 +42,11 @@ pub(super) const RULES: &[Rule] = &[
         .child()
         .latest_of(&[
             Json("/build_finished_at"),
-            Json("/build_started_at"),
+            // A `pending` event that is sent late may already have the time of the start.
+            If(
+                &IsNot(Json("/build_status"), "pending"),
+                &Json("/build_started_at"),
+            ),
             Json("/build_created_at"),
         ])
         .statuses(Json("/build_status"), JOB_STATUSES),
