@@ -65,14 +65,16 @@ pub(super) const RULES: Table = &[
                     "git.pullrequest.updated",
                     "git.pullrequest.merged",
                 ])
-                .account(&[Json("/resource/repository/id")]),
+                .account(&[Json("/resource/repository/id")])
+                .life(&["*.created"], &[]),
             object("work_item", "/resource/revision/id")
                 .on(&["workitem.updated"])
                 .unless(&[IfPresent("/resource/fields/System.History", "comment")])
                 .account(&[Json("/resourceContainers/collection/id")]),
             object("work_item", "/resource/id")
                 .on(&["workitem.created", "workitem.deleted", "workitem.restored"])
-                .account(&[Json("/resourceContainers/collection/id")]),
+                .account(&[Json("/resourceContainers/collection/id")])
+                .life(&["*.created"], &[]),
         ],
     ),
     // A third party's captures: <https://github.com/hookdeck/webhook-samples/tree/HEAD/providers/bitbucket>
@@ -135,13 +137,15 @@ pub(super) const RULES: Table = &[
     // <https://docs.gitguardian.com/platform/configure-alerting/notifiers-integrations/custom-webhook>
     (
         "gitguardian",
-        &[typed(GITGUARDIAN_TYPE, "/incident/id").on(&[
-            "*incident_triggered",
-            "*incident_assigned",
-            "*incident_resolved",
-            "*incident_ignored",
-            "*incident_reopened",
-        ])],
+        &[typed(GITGUARDIAN_TYPE, "/incident/id")
+            .on(&[
+                "*incident_triggered",
+                "*incident_assigned",
+                "*incident_resolved",
+                "*incident_ignored",
+                "*incident_reopened",
+            ])
+            .life(&["*incident_triggered"], &[])],
     ),
     // Dynos are left out, because `dyno.destroy` also reports a crash.
     // <https://devcenter.heroku.com/articles/webhook-events>
