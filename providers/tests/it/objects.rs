@@ -449,3 +449,21 @@ fn a_provider_with_rules_has_a_sample_with_an_object_which_can_be_read_again() {
     }
     assert_eq!(without_sample, WITHOUT_SAMPLE);
 }
+
+#[test]
+fn the_same_onfido_task_in_two_workflow_runs_is_two_objects() {
+    let key = |action: &str, run: &str| {
+        let task = json!({"id": "start", "workflow_run_id": run});
+        let body = json!({"payload": {"resource_type": "workflow_task", "action": action, "object": task}});
+        object("onfido", &[], &body).unwrap().key()
+    };
+
+    assert_eq!(
+        key("workflow_task.started", "a"),
+        key("workflow_task.completed", "a")
+    );
+    assert_ne!(
+        key("workflow_task.completed", "a"),
+        key("workflow_task.completed", "b")
+    );
+}

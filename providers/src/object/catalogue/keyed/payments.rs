@@ -1,9 +1,17 @@
 //! Payments, orders and identity checks.
 
 use super::Table;
-use crate::Locate::{Before, If, Json, Lit};
+use crate::Locate::{self, Before, If, Join, Json, Lit};
 use crate::locate::Condition::Begins;
 use crate::object::rule::{Rule, object, typed};
+
+const ONFIDO_TASK: Locate = Join(
+    ":",
+    &[
+        Json("/payload/object/id"),
+        Json("/payload/object/workflow_run_id"),
+    ],
+);
 
 pub(super) const RULES: Table = &[
     // <https://developer.brex.com/openapi/webhooks_api/webhook-events/transferfailedevent>
@@ -55,11 +63,18 @@ pub(super) const RULES: Table = &[
             .life(&["*.created"], &[])],
     ),
     // <https://github.com/onfido/onfido-openapi-spec/tree/HEAD/schemas/webhooks>
+    // A task's id is the name of a step, such as `start`, so it is unique only within its workflow run:
+    // <https://github.com/onfido/onfido-openapi-spec/blob/HEAD/paths/tasks.yaml>
     (
         "onfido",
-        &[typed(Json("/payload/resource_type"), "/payload/object/id")
-            .on(&["check.*", "report.*", "workflow_task.*"])
-            .except(&["check.form_completed"])],
+        &[
+            typed(Json("/payload/resource_type"), "/payload/object/id")
+                .on(&["check.*", "report.*"])
+                .except(&["check.form_completed"]),
+            Rule::new(Lit("workflow_task"), ONFIDO_TASK)
+                .on(&["workflow_task.*"])
+                .child(),
+        ],
     ),
     // <https://developer.ordergroove.com/reference/webhook-subscription-events>
     // <https://developer.ordergroove.com/data/subscription-events.md>
