@@ -1,6 +1,8 @@
 //! Checks over the whole catalogue that the samples have the fields that their provider declares.
 
-use hookgate_providers::{ALL, Event, Locate, Provider, Request, Sample, document, element};
+use hookgate_providers::{
+    ALL, Event, Headers, Locate, Provider, Request, Sample, document, element,
+};
 
 use crate::signed::{ID, NOW};
 
@@ -36,11 +38,16 @@ fn providers_with_complete_samples() -> impl Iterator<Item = &'static Provider> 
 /// The sample's events at the time `now`.
 pub(crate) fn sample_events(provider: &Provider, sample: &Sample, now: i64) -> Vec<Event> {
     let (headers, body) = sample.render(ID, now);
+    claimed_events(provider, &headers, &body)
+}
+
+/// The events of a request, whose signature is not checked.
+pub(crate) fn claimed_events(provider: &Provider, headers: &Headers, body: &[u8]) -> Vec<Event> {
     provider.claimed_events(&Request {
         method: "POST",
         url: "/",
-        headers: &headers,
-        body: &body,
+        headers,
+        body,
     })
 }
 

@@ -1,9 +1,9 @@
 //! Checks the object of every event type in eight providers' schemas. See `tests/schemas/README.md`.
 
-use hookgate_providers::{Event, Object};
+use hookgate_providers::{Event, Headers, Object, Provider, find};
 use serde_json::Value;
 
-use crate::objects::events;
+use crate::samples::claimed_events;
 
 /// What `objects.txt` says about an event type.
 struct Label {
@@ -49,6 +49,11 @@ impl Outline {
     }
 
     fn events(&self, second: i64, is_changed: &dyn Fn(&str) -> bool) -> Vec<Event> {
+        let (headers, body) = self.request(second, is_changed);
+        claimed_events(find(self.provider).unwrap(), &headers, &body)
+    }
+
+    fn request(&self, second: i64, is_changed: &dyn Fn(&str) -> bool) -> (Headers, Vec<u8>) {
         let mut body = self.body.clone();
         fill(&mut body, "", second, is_changed);
 
@@ -59,7 +64,7 @@ impl Outline {
             ("x-shopify-topic", self.name.as_str()),
             ("x-shopify-triggered-at", time.as_str()),
         ];
-        events(self.provider, &headers, &body)
+        (headers.into_iter().collect(), body.to_string().into_bytes())
     }
 
     fn check(&self, label: &Label) -> Result<(), String> {
@@ -123,6 +128,16 @@ fn outlines(provider: &'static str) -> Vec<Outline> {
 /// An event of every type, with its provider. All ids are 1, so the events of one type of object have the same object.
 pub(crate) fn events_of_outlines() -> Vec<(String, Event)> {
     let mut all = Vec::new();
+    for (provider, headers, body) in requests_of_outlines() {
+        let events = claimed_events(provider, &headers, &body).into_iter();
+        all.extend(events.map(|event| (provider.name.to_owned(), event)));
+    }
+    all
+}
+
+/// The provider, the headers and the body of a request for every event type.
+pub(crate) fn requests_of_outlines() -> Vec<(&'static Provider, Headers, Vec<u8>)> {
+    let mut all = Vec::new();
     for mut outline in sections().flat_map(|(provider, _)| outlines(provider)) {
         // A GitLab group's milestones and tokens are never those of a project.
         if outline.provider == "gitlab" && outline.body.pointer("/project/id").is_none() {
@@ -132,8 +147,8 @@ pub(crate) fn events_of_outlines() -> Vec<(String, Event)> {
             *id = shopify_global_id(&outline.name).into();
         }
 
-        let events = outline.events(1, &|_| false).into_iter();
-        all.extend(events.map(|event| (outline.provider.to_owned(), event)));
+        let (headers, body) = outline.request(1, &|_| false);
+        all.push((find(outline.provider).unwrap(), headers, body));
     }
     all
 }

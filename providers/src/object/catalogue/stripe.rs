@@ -33,7 +33,7 @@ const ACCOUNT: &[Locate] = &[Join(":", &[OWNER, TEST_MODE]), TEST_MODE, OWNER];
 const SNAPSHOT: Rule = Rule::new(KIND, Json("/data/object/id"))
     .account(ACCOUNT)
     .state("/data/object")
-    .life(&["*.created"], &["*.deleted"])
+    .life(&["*.created", "review.opened"], &["*.deleted"])
     // Users choose these ids, and may use one again at once: <https://docs.stripe.com/api/coupons/create>
     .unranked(&["coupon.deleted", "plan.deleted", "product.deleted"]);
 

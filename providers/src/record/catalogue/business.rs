@@ -9,7 +9,7 @@ mod customers;
 mod work;
 
 use crate::Locate::{self, Form, Join, Json};
-use crate::record::rule::{KEY, OBJECT, Records, Rule, at, records};
+use crate::record::rule::{BY_KEY, KEY, OBJECT, Records, Rule, at, records};
 
 const BY_OBJECT: Records = records(&[OBJECT]);
 const KEY_WITHOUT_VERSION: Rule = KEY.version(&[]);
@@ -53,6 +53,7 @@ pub(super) const RECORDS: &[(&str, Records)] = &[
     ("figma", BY_KEY_WITHOUT_VERSION),
     ("fireflies", BY_KEY_WITHOUT_VERSION),
     ("freshchat", customers::FRESHCHAT),
+    ("freshdesk", BY_KEY.life(&["{ticket_action:created}"], &[])),
     ("front-app", BY_KEY_WITHOUT_VERSION),
     ("front-rule", BY_KEY_WITHOUT_VERSION),
     ("ghost", work::GHOST),
@@ -71,6 +72,7 @@ pub(super) const RECORDS: &[(&str, Records)] = &[
     ("oura", BY_OBJECT),
     ("pandadoc", BY_KEY_WITHOUT_VERSION),
     ("pipedrive", customers::PIPEDRIVE),
+    ("pylon", BY_KEY.life(&["issue.created"], &[])),
     ("quickbooks", work::QUICKBOOKS),
     ("recall", records(&[KEY, at(Json("/data/recording/id"))])),
     ("sanity", work::SANITY),

@@ -6,7 +6,7 @@
 mod shops;
 
 use crate::Locate::{self, First, Form, If, Join, Json, Lit};
-use crate::locate::Condition::OneOf;
+use crate::locate::Condition::{Has, OneOf};
 use crate::record::rule::{KEY, OBJECT, Records, Rule, at, records};
 
 /// A name in the format of [`crate::Object::key`]: the account if there is one, the type and the id.
@@ -122,7 +122,16 @@ const CHARGEBEE: Records = records(&[
     ])
     .part(Lit("entitlements")),
     KEY,
-]);
+])
+.life(
+    &[
+        "payment_schedules_created",
+        "subscription_ramp_created",
+        "vault_token_created",
+        "voucher_created",
+    ],
+    &[],
+);
 
 /// Every id begins with its type.
 const CHECKOUT_COM: Records = records(&[
@@ -329,6 +338,12 @@ const STRIPE: Records = records(&[
     OBJECT,
     KEY,
 ])
+// Only thin events need this, because their objects have no rank. A snapshot event may create a part, such as a refund.
+.action(&[
+    If(&Has(Json("/related_object/id")), &Json("/type")),
+    Lit("snapshot"),
+])
+.life(&["*.created", "v1.review.opened"], &["*.deleted"])
 // <https://docs.stripe.com/issuing/controls/real-time-authorizations>
 .awaits_response(&[If(
     &OneOf(Json("/type"), &["issuing_authorization.request"]),

@@ -6,11 +6,6 @@ use serde_json::Value;
 use crate::objects::events;
 
 pub(super) const WITHOUT_RECORD: &[(&str, &str, &str)] = &[
-    (
-        "dialpad",
-        "hangup",
-        "the sample is a placeholder for a token",
-    ),
     ("discord", "2", "an interaction is answered on its own"),
     ("linkedin", "COMMENT", "the sample names no post"),
     ("novu-bridge", "", "a request asks for one step's result"),

@@ -193,7 +193,8 @@ pub(super) const WEBEX: Records =
 pub(super) const X_TWITTER: Records = records(&[
     at(Join("/", &[Lit("post"), X_POST])),
     at(Join("/", &[X_ACCOUNT, X_OTHER_USER])),
-]);
+])
+.life(&["tweet_create_events"], &["tweet_delete_events"]);
 
 const X_ACCOUNT: Locate = Json("/for_user_id");
 const X_POST: Locate = First(&[

@@ -74,9 +74,8 @@ pub(super) const SHOPIFY: Records = records(&[
         "*_transactions/create",
     ])
     .part(TOPIC),
-    path(&[SHOP, Lit("products"), Json("/product_id")])
-        .on(&["product_publications/*", "variants/*"])
-        .part(Json("/publication_id")),
+    // A publication is a record of its own, because its deletion does not name the product.
+    path(&[SHOP, Lit("products"), Json("/product_id")]).on(&["variants/*"]),
     path(&[
         SHOP,
         Lit("customers"),
