@@ -44,7 +44,7 @@ pub struct CustomHmac {
     pub delivery_id: Option<OneOrMore>,
     /// The location of the event type in the request.
     pub event_type: Option<OneOrMore>,
-    /// The location in the request of the ordering key, which identifies the object that the event is about.
+    /// The location in the request of the ordering key, which names the record that the event is about.
     pub ordering_key: Option<OneOrMore>,
     /// The location in the request of the object's version, which increases with each change to the object.
     pub version: Option<OneOrMore>,

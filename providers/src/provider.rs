@@ -46,8 +46,8 @@ pub struct Provider {
     /// Values in the signed body that occur only in certain event types. They are used to cross-check an event type
     /// that comes from an unsigned header.
     pub type_signs: &'static [TypeSign],
-    /// Where to find the ordering key, which names the event's object or a parent of it. Events with the same key are
-    /// processed in order. Unless this is a built-in provider's default, the key is also the [`crate::Object`].
+    /// Where to find the ordering key, which names the event's object or a parent of it. Unless this is a built-in
+    /// provider's default, the key is also the [`crate::Object`] and names the [`crate::Record`], whose events run in order.
     pub ordering_key: &'static [Locate],
     /// Where to find the version of the event's object, a number that increases with each change.
     pub version: &'static [Locate],

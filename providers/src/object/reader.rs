@@ -116,7 +116,7 @@ impl ObjectReader {
         };
 
         if lane == Lane::Object {
-            // The event's version may be that of a parent, which is in another lane.
+            // The event's version may be that of a parent, which has another ordering key.
             event.version = object.version.or(event.version);
         }
         if lane == Lane::Object || event.ordering_key.is_none() {

@@ -34,7 +34,8 @@ pub(super) enum Version {
     Rank,
 }
 
-/// The lane of an object's events. It must be the same for all of them, whatever else an event contains.
+/// The ordering key of an object's events. It must be the same for all of them, whatever else an event contains. The
+/// default order follows [`crate::Record`] instead.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lane {
     /// The provider's ordering key, which names the object.

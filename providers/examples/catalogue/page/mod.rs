@@ -33,6 +33,9 @@ Find your provider in the alphabetical list below and go to its section. These p
   event, hookgate assumes 3 days.
 - If a request contains several events, hookgate deduplicates, orders and handles each one separately. The exception is
   a handler that forwards to a URL and is set to send the whole request.
+- By default, the events of one record, such as a payment or a chat, run in order. Each rule under \"Ordered by default\"
+  lists event types, and what names their record. An event without a record waits for no other. If you set
+  `ordering_key`, your key names the record instead.
 - Under `order = \"latest\"`, an event supersedes only older events of the same object. Each rule under \"Objects\" lists
   event types, and where the object's type and id are. An event always runs if no rule applies, or if it holds several
   objects. If you set `ordering_key`, your key is the object instead.
@@ -198,10 +201,7 @@ fn section(page: &mut String, provider: &Provider) {
         fact("Event type", event_type(provider));
     }
     for (label, locations) in [
-        (
-            "Ordering key (events with the same key run in sequence)",
-            provider.ordering_key,
-        ),
+        ("Ordering key", provider.ordering_key),
         (
             "Version (increases with each change to the event's object)",
             provider.version,
@@ -211,6 +211,7 @@ fn section(page: &mut String, provider: &Provider) {
             fact(label, first_present(provider, locations));
         }
     }
+    fact("Ordered by default", records(provider));
     fact("Objects", objects(provider));
     fact(
         "Ids, objects and versions were checked against",
@@ -279,6 +280,25 @@ fn section(page: &mut String, provider: &Provider) {
             }
         ),
     );
+}
+
+fn records(provider: &Provider) -> String {
+    if !provider.has_records() {
+        return "nothing, because hookgate finds no record in these events.".to_owned();
+    }
+
+    let rules: Vec<String> = provider
+        .record_rules()
+        .iter()
+        .map(|rule| format!("`{rule}`"))
+        .collect();
+    match &rules[..] {
+        [only] => format!("the events of one record, which is named by the rule {only}."),
+        _ => format!(
+            "the events of one record, which is named by the first of these rules that applies:{}",
+            sub_list(&rules)
+        ),
+    }
 }
 
 fn objects(provider: &Provider) -> String {

@@ -1,6 +1,6 @@
 //! Objects that lie within a provider's default ordering key: the key names either the object or its parent.
 //!
-//! These rules apply only to events that have an ordering key, so they never change an event's lane. The second list of
+//! These rules apply only to events that have an ordering key, so they never change that key. The second list of
 //! a rule's `life` must name deletions only. No event counts as containing its whole object.
 //!
 //! The rules are model-labelled, and have not been checked against live accounts. Each entry names its source. Of a
