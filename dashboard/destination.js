@@ -6,7 +6,7 @@ import { address } from './parts.js';
 const WITHOUT_URL = { rust: 'a Rust function', pull: 'pull workers', forward: 'a forward of another process' };
 
 /** @type {Record<string, string>} */
-const ORDERS = { none: 'any order', object: 'in order by object', lane: 'in order', latest: 'newest only' };
+const ORDERS = { none: 'any order', object: 'in order by record', lane: 'in order', latest: 'newest only' };
 
 /** @param {{events: string[], from: string, order: string}} handler */
 export function takes({ events, from, order }) {

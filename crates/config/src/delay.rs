@@ -29,8 +29,8 @@ pub struct Waiting {
 }
 
 impl HandlerSettings {
-    /// A handler without lanes ignores the `debounce` that it has inherited.
-    pub fn waiting(&self, order: Order) -> Waiting {
+    /// A handler that has no lanes or responds to senders ignores the `debounce` that it has inherited.
+    pub fn waiting(&self, order: Order, responds: bool) -> Waiting {
         let times = |it: &Debounce| {
             (
                 it.quiet,
@@ -43,7 +43,7 @@ impl HandlerSettings {
             debounce: self
                 .debounce
                 .as_ref()
-                .filter(|_| order != Order::None)
+                .filter(|_| order != Order::None && !responds)
                 .map(times),
         }
     }
@@ -64,6 +64,10 @@ impl Waiting {
                 "would make `respond` too late: remove one of the two",
             ),
             None => return None,
+            Some(_) if responds => (
+                "debounce",
+                "would make `respond` too late: remove one of the two",
+            ),
             Some(_) if policy.order == Order::None => (
                 "debounce",
                 "has no effect with the order \"none\": choose another order",

@@ -135,7 +135,7 @@ options! {
         #[serde(default, deserialize_with = "duration::optional")]
         #[serde(serialize_with = "crate::declare::serialize", skip_serializing_if = "Option::is_none")]
         pub block_for: Option<Duration>,
-        /// How events are ordered. With `"object"`, the events of one object run one at a time, oldest version first.
+        /// How events are ordered. With `"object"`, the events of one record run one at a time, oldest version first.
         /// With `"lane"`, events with the same ordering key run one at a time, in the order they were received. With
         /// `"latest"`, only the newest state of an object is handled, and older ones are skipped. With `"none"`, events
         /// do not wait for each other.
@@ -331,8 +331,8 @@ pub fn listed(retry: &[Duration]) -> Option<u32> {
 pub enum Order {
     /// Jobs run independently, in any order.
     None,
-    /// The jobs of one object run one at a time, oldest version first. Jobs without an object run independently, and so
-    /// do the jobs of a handler that responds to the sender. This is the default.
+    /// The jobs of one record run one at a time, oldest version first. Jobs without a record run independently, and so
+    /// do jobs whose response the sender waits for. This is the default.
     Object,
     /// Jobs with the same ordering key run one at a time, in received order.
     Lane,
@@ -350,15 +350,6 @@ impl Order {
             Self::Object => "object",
             Self::Lane => "lane",
             Self::Latest => "latest",
-        }
-    }
-
-    /// The order that applies to a handler. One that responds to a waiting sender can't wait for other jobs, so the
-    /// default leaves it unordered.
-    pub fn for_handler(self, responds: bool) -> Order {
-        match self {
-            Self::Object if responds => Self::None,
-            order => order,
         }
     }
 }

@@ -68,11 +68,17 @@ impl GuardInfo {
 
 /// Returns the id under which an application compares versions and sequences, and the name of the handler's order.
 fn lane_id(delivery: &Delivery, job: &Job, handler: &Handler) -> (Uuid, &'static str) {
-    // With `order = "object"`, each object has its own lane. The application handles every event, as with `"lane"`.
+    // With `order = "object"`, each record has its own lane. The application handles every event, as with `"lane"`, and
+    // compares only those of the same part.
     match job.lane {
         Some(lane) if handler.order == Order::Object => {
-            let parts = [delivery.source().as_bytes(), handler.name.as_bytes(), &lane];
-            (derived("hookgate object lane 1", &parts), "lane")
+            let part = job
+                .object
+                .filter(|part| *part < WHOLE_LANE)
+                .map(i64::to_be_bytes);
+            let mut names = vec![delivery.source().as_bytes(), handler.name.as_bytes(), &lane];
+            names.extend(part.as_ref().map(|part| part.as_slice()));
+            (derived("hookgate object lane 1", &names), "lane")
         }
         _ => lane_id_by_ordering_key(delivery, job, handler),
     }

@@ -136,7 +136,9 @@ impl ChangeDetector {
                 // the finding would stay.
                 inputs.has_failed_or_held_jobs
             } else {
-                finding.is(&kinds::JOB_DEAD) || !finding.needs_attention()
+                finding.is(&kinds::JOB_DEAD)
+                    || finding.is(&kinds::JOB_OVERTAKEN)
+                    || !finding.needs_attention()
             }
         };
         if findings.iter().all(is_tracked) {

@@ -21,7 +21,7 @@ select has_jobs, last_died_at is not null as has_dead_jobs, {queue_version} as q
       or exists (select from hookgate.proxy_holds where decision is not null and decided_at > now() - interval '20 minutes')
       -- These kinds of cause can last for days. Their alerts are due within the first minute.
       or exists (select from hookgate.open_incidents, jsonb_array_elements(state -> 'causes') as cause
-                  where cause ->> 'kind' not in ('job.dead', 'job.held', 'job.retrying', 'source.gap')
+                  where cause ->> 'kind' not in ('job.dead', 'job.overtaken', 'job.held', 'job.retrying', 'source.gap')
                      or (cause ->> 'since')::timestamptz > now() - interval '1 minute'
                      or cause ->> 'absent_since' is not null)
     then null

@@ -36,11 +36,11 @@ pub fn lane(subscription: i32, ordering_key: Option<&str>) -> (LaneKey, String) 
     )
 }
 
-/// Returns the id of a subscription's lane for an object that the provider defines.
-pub fn object_lane(subscription: i32, object: ObjectKey) -> LaneKey {
+/// Returns the id of a subscription's lane for a record that the catalogue defines.
+pub fn record_lane(subscription: i32, record: ObjectKey) -> LaneKey {
     short_hash(&[
         b"object lane",
         &subscription.to_be_bytes(),
-        &object.to_be_bytes(),
+        &record.to_be_bytes(),
     ])
 }

@@ -22,6 +22,7 @@
 //! waiting → superseded   a newer version of its key starts
 //! ready   → stale     a newer version of its key was handled
 //! waiting → stale     a newer version of its key was handled
+//! waiting → dead      overtaken: its type is unknown to its handler, and a later job of its lane has succeeded
 //! ready   → dead      cancelled: an operator took it out of its lane
 //! waiting → dead      cancelled: an operator took it out of its lane
 //! dead    → ready     redriven, by a redelivery or an operator
@@ -61,7 +62,7 @@ pub enum Outcome {
     /// The handler snoozed the job, for instance because an earlier event has not arrived. This does not count towards
     /// the retry limit.
     Snoozed {
-        /// The maximum delay. The job runs sooner if another job in its lane finishes.
+        /// The maximum delay. The job runs sooner if a job that has passed it finishes.
         wait: Duration,
     },
     /// The job is postponed, because a forward's destination responded with 429, its script is busy, or the handler's
@@ -112,6 +113,8 @@ pub struct History {
     pub in_lane: bool,
     /// Whether the handler has `order = "latest"`, so that newer jobs in the lane replace older ones.
     pub latest: bool,
+    /// Whether the job is in the lane of its record, where later jobs wait for a snoozed one.
+    pub by_record: bool,
 }
 
 /// Why a job is dead.
@@ -180,6 +183,8 @@ pub enum Transition {
     Halt,
     /// The job is snoozed. It keeps its position in the lane, but is skipped until it is due.
     Snooze { wait: Duration },
+    /// The job is snoozed, and later jobs in the same lane wait too.
+    SnoozeInOrder { wait: Duration },
     /// The job is postponed without counting a failure. Later jobs in the same lane wait too, except with `order =
     /// "latest"`, where a newer job replaces this one.
     Defer {
@@ -221,10 +226,12 @@ pub fn decide(outcome: &Outcome, history: History, policy: &Policy, jitter: f64)
         Outcome::Snoozed { wait } => {
             let wait = (*wait).max(MIN_SNOOZE);
             let is_allowed = history.snoozed.saturating_add(wait) <= policy.snooze_limit;
-            if is_allowed {
-                Transition::Snooze { wait }
-            } else {
+            if !is_allowed {
                 after_failure(None, history, policy, jitter)
+            } else if history.by_record {
+                Transition::SnoozeInOrder { wait }
+            } else {
+                Transition::Snooze { wait }
             }
         }
         Outcome::Deferred { wait } if policy.ends_deferral => {
@@ -318,7 +325,9 @@ pub fn decide_lane(transition: Transition, latest: bool, on_failure: OnFailure) 
         Transition::Retry { wait } | Transition::Defer { wait, .. } if latest => {
             LaneTransition::WaitsUnlessNewer(wait)
         }
-        Transition::Retry { wait } | Transition::Defer { wait, .. } => LaneTransition::Waits(wait),
+        Transition::Retry { wait }
+        | Transition::SnoozeInOrder { wait }
+        | Transition::Defer { wait, .. } => LaneTransition::Waits(wait),
         Transition::Hold { .. } if latest => LaneTransition::WaitsUnlessNewer(HOLD_DELAY),
         Transition::Hold { .. } => LaneTransition::Waits(HOLD_DELAY),
         Transition::NotStarted { .. } | Transition::Interrupted | Transition::Rescued => {
@@ -408,7 +417,8 @@ impl Transition {
         match self {
             Self::Done => "done",
             Self::Retry { .. } | Self::RetryAside { .. } | Self::RetryOutside { .. } => "waiting",
-            Self::Halt | Self::Snooze { .. } | Self::Defer { .. } => "waiting",
+            Self::Snooze { .. } | Self::SnoozeInOrder { .. } => "waiting",
+            Self::Halt | Self::Defer { .. } => "waiting",
             Self::NotStarted { .. } | Self::Interrupted | Self::Rescued => "ready",
             Self::Hold { .. } => "held",
             Self::Dead(_) => "dead",

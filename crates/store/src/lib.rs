@@ -19,6 +19,7 @@ pub mod breaker;
 pub mod database;
 pub mod endpoint;
 pub mod envelope;
+pub mod event_record;
 pub mod handler_state;
 pub mod hashes;
 pub mod histogram;

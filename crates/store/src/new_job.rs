@@ -4,7 +4,8 @@ use hookgate_config::Order;
 use hookgate_providers::Placed;
 use uuid::Uuid;
 
-use super::hashes::{lane, object_lane};
+use super::hashes::{lane, record_lane};
+use crate::event_record::EventRecord;
 use crate::object::{EventObject, UNKNOWN, WHOLE_LANE};
 use crate::registry::Subscription;
 use crate::sql::config::registry::SubscriptionRow;
@@ -69,7 +70,7 @@ impl JobOptions {
 
     /// Builds the job for one event of a delivery, with this ordering key and version and no reordering delay. Unless
     /// the caller sets its object, a worker reads that from the stored request. With `order = "object"`, the caller
-    /// must then call [`NewJob::order_by_object`].
+    /// must then call [`NewJob::order_by_record`].
     pub fn job(
         self,
         (delivery, event): (Uuid, i32),
@@ -94,29 +95,38 @@ impl JobOptions {
             is_delayed: false,
             is_latest: self.is_latest,
             by_object: false,
+            stage: None,
         }
     }
 }
 
 impl NewJob {
-    /// Moves a job from the lane of its ordering key to that of its object, or out of all lanes if it has no object.
-    /// `custom` has the key and version at the handler's own locations, if any.
-    /// An ordering key that the user has chosen counts as the object.
-    ///
-    /// The lane then has only one object, so the lane's row stores that object's newest version.
-    pub fn order_by_object(&mut self, object: EventObject, custom: &Placed) {
+    /// Moves a job from the lane of its ordering key to that of its record, or out of all lanes if it has no record.
+    /// `custom` has the key and version at the handler's own locations, if any. An ordering key that the user has chosen
+    /// names the record. If the handler `responds`, an event whose sender waits for that must not wait for others.
+    pub fn order_by_record(
+        &mut self,
+        (object, record): (EventObject, EventRecord),
+        custom: &Placed,
+        responds: bool,
+    ) {
         let has_chosen_key = custom.ordering_key.is_some() || object.key == WHOLE_LANE;
-        if has_chosen_key {
-            let event_version = object.version.filter(|_| object.key == UNKNOWN);
-            let (_, version) = object.for_job(custom, event_version, false);
-            self.version = version;
-        } else if object.key == UNKNOWN {
+        let mut part = WHOLE_LANE;
+
+        if responds && record.awaits_response {
             self.lane = None;
-        } else if let Some((lane, _)) = &mut self.lane {
-            *lane = tenant::lane(object_lane(self.subscription, object.key), self.tenant_key);
-            self.version = custom.version.or(object.version);
+        } else if has_chosen_key {
+            let event_version = object.version.filter(|_| object.key == UNKNOWN);
+            (_, self.version) = object.for_job(custom, event_version, false);
+        } else if let (Some(key), Some((lane, _))) = (record.key, &mut self.lane) {
+            *lane = tenant::lane(record_lane(self.subscription, key), self.tenant_key);
+            part = record.part;
+            self.version = custom.version.or(record.version);
+            self.stage = record.stage;
+        } else {
+            self.lane = None;
         }
         self.by_object = true;
-        self.object = self.lane.as_ref().map(|_| WHOLE_LANE);
+        self.object = self.lane.as_ref().map(|_| part);
     }
 }

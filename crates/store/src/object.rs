@@ -11,14 +11,15 @@ use crate::hashes::short_hash;
 
 /// Identifies an object within a lane: a negative hash, [`WHOLE_LANE`] or [`UNKNOWN`]. SQL relies on these values.
 pub type ObjectKey = i64;
-/// All events of the lane describe one object, because it is that object's lane or the user chose the ordering key.
+/// All events of the lane describe one object, because the user chose the ordering key. In a record's lane, the event
+/// describes the record itself, and not one of its parts.
 pub const WHOLE_LANE: ObjectKey = 0;
 /// The job is compared with no other, and always runs.
 pub const UNKNOWN: ObjectKey = 1;
 
 /// The lowest version that counts as a timestamp. In Unix seconds, it is in 1973. A lower version is a counter or a
 /// status, which can't be compared with that of another object.
-const MIN_TIMESTAMP: i64 = 100_000_000;
+pub(crate) const MIN_TIMESTAMP: i64 = 100_000_000;
 
 /// What a source's settings say about an event's object. The intake log stores this.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,7 +120,7 @@ fn is_provider_defined(key: ObjectKey) -> bool {
 }
 
 /// Hashes an object's key or id. The result is negative, so it never equals [`WHOLE_LANE`] or [`UNKNOWN`].
-fn hash(text: &str) -> i64 {
+pub(crate) fn hash(text: &str) -> i64 {
     let hash = short_hash(&[b"object key", text.as_bytes()]);
     i64::from_be_bytes(std::array::from_fn(|n| hash[n])) | i64::MIN
 }

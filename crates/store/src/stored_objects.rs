@@ -10,6 +10,7 @@ use hookgate_providers::{Placed, Provider, find};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
+use crate::event_record::EventRecord;
 use crate::object::EventObject;
 use crate::registry::RequestParts;
 use crate::sql::config::registry::Routing;
@@ -72,7 +73,7 @@ impl Sources {
     }
 }
 
-/// Calls [`NewJob::order_by_object`] for each of these jobs, whose handlers have `order = "object"` and this routing.
+/// Calls [`NewJob::order_by_record`] for each of these jobs, whose handlers have `order = "object"` and this routing.
 pub async fn order_jobs(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -93,7 +94,8 @@ pub async fn order_jobs(
             // No real event may wait behind a test event.
             let Some(stored) = stored.filter(|stored| !stored.is_test()) else {
                 for (job, _) in jobs.iter_mut() {
-                    job.order_by_object(EventObject::new(None), &Placed::default());
+                    let unknown = (EventObject::new(None), EventRecord::UNKNOWN);
+                    job.order_by_record(unknown, &Placed::default(), false);
                 }
                 continue;
             };
@@ -118,9 +120,10 @@ fn order_jobs_of_request(
     let request = RequestParts::from_stored(stored);
     let objects = read(stored, request, &events, source, jobs[0].1);
 
-    for (((job, _), event), (object, own)) in jobs.iter_mut().zip(&events).zip(objects) {
+    for (((job, routing), event), found) in jobs.iter_mut().zip(&events).zip(objects) {
         let version = source.comparable(&stored.provider, event.version);
-        job.order_by_object(object.with_event_version(version), &own);
+        let object = found.object.with_event_version(version);
+        job.order_by_record((object, found.record), &found.own, routing.respond);
     }
 }
 
@@ -136,21 +139,28 @@ pub fn event(stored: &Stored, index: i32) -> RequestEvent {
     }
 }
 
-/// Returns each event's object, and what the handler's own `ordering_key` and `version` find in it. The events are in
-/// `request`, which is `stored` or a rewritten form of it.
+/// What decides a stored event's place in the order.
+pub struct Found {
+    pub object: EventObject,
+    pub record: EventRecord,
+    /// What the handler's own `ordering_key` and `version` find in the event.
+    pub own: Placed,
+}
+
+/// Reads each of the events, which are in `request`. That is `stored` or a rewritten form of it.
 pub fn read(
     stored: &Stored,
     request: RequestParts<'_>,
     events: &[RequestEvent],
     source: SourceOrdering,
     routing: &Routing,
-) -> Vec<(EventObject, Placed)> {
+) -> Vec<Found> {
     let pointers: Vec<_> = events.iter().map(|it| it.pointer.as_deref()).collect();
     let provider = find(&stored.provider);
     let with_objects = provider.filter(|provider| !provider.takes_commands());
-    let objects = with_objects
-        .map(|provider| request.read(|request| provider.objects_at(request, &pointers)));
-    let mut objects = objects.into_iter().flatten();
+    let by_rules =
+        with_objects.map(|provider| request.read(|request| provider.events_at(request, &pointers)));
+    let mut by_rules = by_rules.into_iter().flatten();
 
     let placement = routing.ordering_locations().filter(|_| !stored.is_test());
     let placements: Vec<_> = placement.iter().collect();
@@ -164,20 +174,30 @@ pub fn read(
     for event in events {
         let key = event.key.as_deref();
         let mut object = EventObject::from_ordering_key(key.is_some());
-        if let Some(defined) = objects.next() {
+        let mut record = EventRecord::UNKNOWN;
+        if let Some(read) = by_rules.next() {
+            record = read.as_ref().map_or(record, EventRecord::new);
+            let defined = read.and_then(|event| event.object);
             if source.sets_key {
                 object.version = defined
                     .zip(key)
                     .and_then(|(defined, key)| defined.version_under(key));
+                record.key = None;
             } else {
-                object = EventObject::new(defined.as_ref());
+                object = EventObject::new(defined.as_deref());
             }
         }
 
         if source.sets_version {
             object.version = event.version;
+            record.version = event.version;
         }
-        found.push((object, placed.next().unwrap_or_default()));
+        let own = placed.next().unwrap_or_default();
+        found.push(Found {
+            object,
+            record,
+            own,
+        });
     }
     found
 }

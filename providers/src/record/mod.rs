@@ -43,6 +43,11 @@ impl Provider {
         RecordReader::new(self).finds_records()
     }
 
+    /// Whether the sender uses the content of the response to any of its events.
+    pub fn may_await_response(&self) -> bool {
+        RecordReader::new(self).may_await_response()
+    }
+
     /// Describes for people how an event's record is found, one rule per entry. The first rule that finds one applies.
     pub fn record_rules(&self) -> Vec<String> {
         RecordReader::new(self).describe()

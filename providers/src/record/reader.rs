@@ -43,6 +43,10 @@ impl RecordReader {
         })
     }
 
+    pub(super) fn may_await_response(&self) -> bool {
+        !self.records.awaits_response.is_empty()
+    }
+
     pub(super) fn describe(&self) -> Vec<String> {
         if !self.finds_records() {
             return Vec::new();

@@ -23,6 +23,7 @@ pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
         ("event type", places(provider.event_type)),
         ("ordering key", places(provider.ordering_key)),
         ("version", places(provider.version)),
+        ("record", records(provider).to_owned()),
         ("object", objects(provider).to_owned()),
         ("checked", format!("against {}", provider.checked_against())),
         ("events", events),
@@ -48,6 +49,12 @@ pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
             .collect();
         facts.push(("volatile", places.join(", ")));
     }
+    facts.extend(
+        provider
+            .record_rules()
+            .into_iter()
+            .map(|rule| ("record rule", rule)),
+    );
     facts.extend(
         provider
             .object_rules()
@@ -81,6 +88,14 @@ pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
     facts
 }
 
+fn records(provider: &Provider) -> &'static str {
+    if provider.has_records() {
+        "by the rules below: the events of one record run in order"
+    } else {
+        "none: set `ordering_key` on the source to run related events in order"
+    }
+}
+
 fn objects(provider: &Provider) -> &'static str {
     match provider.objects() {
         Objects::Defined => {
@@ -89,7 +104,7 @@ fn objects(provider: &Provider) -> &'static str {
         Objects::OrderingKey => {
             "the ordering key: an event supersedes older ones with the same key"
         }
-        _ => "unknown: the ordering key only sequences events, and none supersedes another",
+        _ => "unknown: no event supersedes another",
     }
 }
 
@@ -259,6 +274,7 @@ pub(super) fn value(provider: &Provider) -> Value {
         "version": all(provider.version),
         "supersedes": provider.objects() != Objects::Unknown,
         "checked_against": provider.checked_against().as_str(),
+        "record_rules": provider.record_rules(),
         "object_rules": provider.object_rules(),
         "events": match provider.events {
             Events::Whole => Value::Null,

@@ -117,14 +117,14 @@ fn waits(config: &Settings, found: &mut Findings) {
     let inherited = config
         .handler_defaults
         .handler
-        .waiting(Order::Lane)
+        .waiting(Order::Lane, false)
         .debounce;
     let forwards = config.forwards.iter().map(|it| (&it.handler, it.respond));
     let own = forwards.chain(config.pulls.iter().map(|it| (&it.handler, false)));
     for (handler, (settings, responds)) in config.handlers().zip(own) {
-        let written = settings.waiting(Order::Lane);
+        let written = settings.waiting(Order::Lane, false);
         let waiting = if written.debounce == inherited {
-            settings.waiting(handler.policy.order)
+            settings.waiting(handler.policy.order, responds)
         } else {
             written
         };
@@ -161,12 +161,15 @@ fn when_changed(config: &Settings, found: &mut Findings) {
         }
     }
 
-    let forwards = config
-        .forwards
-        .iter()
-        .map(|it| (&it.handler, it.batch.is_some() || it.is_state_table()));
-    let own = forwards.chain(config.pulls.iter().map(|it| (&it.handler, false)));
-    for (handler, (settings, needs_every_event)) in config.handlers().zip(own) {
+    let forwards = config.forwards.iter().map(|it| {
+        (
+            &it.handler,
+            it.batch.is_some() || it.is_state_table(),
+            it.respond,
+        )
+    });
+    let own = forwards.chain(config.pulls.iter().map(|it| (&it.handler, false, false)));
+    for (handler, (settings, needs_every_event, responds)) in config.handlers().zip(own) {
         if settings.when_changed.is_none() {
             continue;
         }
@@ -177,7 +180,7 @@ fn when_changed(config: &Settings, found: &mut Findings) {
                 &path,
                 "can't be combined with `batch` or `mode = \"state\"`: remove it",
             );
-        } else if handler.policy.order == Order::None {
+        } else if handler.policy.order == Order::None || responds {
             found.error(
                 &path,
                 "needs an object's events in order: remove it, or remove `order = \"none\"` and `respond`",
@@ -210,13 +213,14 @@ fn responders(config: &Settings, found: &mut Findings) {
                 );
             }
         }
-        if forward.policy.order != Order::None {
+        if matches!(forward.policy.order, Order::Lane | Order::Latest) {
             found.error(
                 &format!("forward.{}.respond", forward.name),
                 format!(
-                    "is true and `forward.{}.order` is not \"none\": a job that waits for other jobs would respond too \
+                    "is true and `forward.{}.order` is \"{}\": a job that waits for other jobs would respond too \
                      late, so remove one of the two",
-                    forward.name
+                    forward.name,
+                    forward.policy.order.as_str()
                 ),
             );
         }

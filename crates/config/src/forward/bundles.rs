@@ -1,6 +1,6 @@
 //! Decides what a forward does with a *bundle*: a provider's request that contains several events.
 
-use hookgate_providers::{Events, Objects, Provider};
+use hookgate_providers::{Events, Provider};
 
 use crate::{HandlerPolicy, Order, SourceSettings};
 
@@ -11,7 +11,7 @@ pub enum Bundles {
     Unchanged,
     /// In one request, without duplicates and the events that the forward's filters exclude.
     Trimmed,
-    /// In a request for each event, so that each can wait for the earlier events of its object.
+    /// In a request for each event, so that each can wait for the earlier events of its record.
     Split,
 }
 
@@ -19,6 +19,7 @@ impl Bundles {
     /// `is_unsigned` says whether the forward has `sign = "none"`, and `sources` are those in its `from`.
     pub(super) fn choose(
         is_unsigned: bool,
+        responds: bool,
         policy: &HandlerPolicy,
         sources: &[&SourceSettings],
     ) -> Self {
@@ -27,10 +28,14 @@ impl Bundles {
             .map(|source| &source.provider)
             .filter(|provider| provider.events != Events::Whole)
             .collect();
+        // One request gets one response, and so must not be split.
+        let is_answered = |provider: &Provider| responds && provider.may_await_response();
+        let needs_split =
+            |provider: &&Provider| has_lanes(provider, policy) && !is_answered(provider);
 
         if is_unsigned && providers.iter().any(|provider| provider.covers.body) {
             Self::Unchanged
-        } else if providers.iter().any(|provider| has_lanes(provider, policy)) {
+        } else if providers.iter().any(needs_split) {
             Self::Split
         } else {
             Self::Trimmed
@@ -43,7 +48,7 @@ fn has_lanes(provider: &Provider, policy: &HandlerPolicy) -> bool {
     match policy.order {
         Order::None => false,
         _ if policy.ordering_key.is_some() => true,
-        Order::Object => provider.objects() != Objects::Unknown,
+        Order::Object => provider.has_records(),
         Order::Lane | Order::Latest => !provider.ordering_key.is_empty(),
     }
 }

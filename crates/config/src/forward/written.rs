@@ -74,7 +74,7 @@ options! {
         #[option(example = [{ json = "/data/object/currency", in = ["eur", "usd"] }, { not = { event = "*.updated" } }])]
         when: Option<When>,
         /// Whether to relay the destination's 2xx response (status, content type and body, up to 256 kB) to the sender.
-        /// The response must come within the source's `respond_within`. The handler's events are not ordered. At
+        /// The response must come within the source's `respond_within`. Events that need it are not ordered. At
         /// most one handler may respond to an event. It works for HTTP and for a `command`, whose standard output is
         /// the response. The caller of an `api` source gets the response unless it sends a `Prefer` header.
         #[option(default = false, only = ["http", "command"])]
@@ -211,9 +211,13 @@ impl WrittenForward {
         if server_name.is_some() && rules.form == super::Form::Own {
             errors.push(format!("`{prefix}.tls.server_name` is not for a table: write that name as the host in `{prefix}.to`, and the address in its `hostaddr`"));
         }
-        let mut policy = self.policy;
-        policy.order = policy.order.for_handler(self.respond);
-        let bundles = Bundles::choose(is_unsigned, &policy, &self.from.among(sources));
+        let policy = self.policy;
+        let bundles = Bundles::choose(
+            is_unsigned,
+            self.respond,
+            &policy,
+            &self.from.among(sources),
+        );
         let forward = Forward {
             name: self.name,
             from: self.from,

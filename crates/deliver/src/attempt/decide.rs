@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use chrono::Utc;
-use hookgate_config::GIVE_UP_AFTER;
+use hookgate_config::{GIVE_UP_AFTER, Order};
 use hookgate_store::database::{query, with_timeout};
 use hookgate_store::job::{self, DeadReason, History, Transition};
 use hookgate_store::sql::config::configuration;
@@ -18,8 +18,9 @@ impl Attempt<'_> {
     pub(super) async fn decide(&self, result: &AttemptResult) -> Transition {
         let handler = &self.claim.active.handler;
         let jitter = rand::random();
+        let outcome = self.outcome_for_retry(result);
         let mut history = self.history();
-        let mut transition = job::decide(&result.outcome, history, &handler.policy, jitter);
+        let mut transition = job::decide(&outcome, history, &handler.policy, jitter);
 
         // The time for which the handler was down does not count towards the default `give_up_after`.
         let out_of_time = Transition::Dead(DeadReason::GivenUp {
@@ -29,7 +30,7 @@ impl Attempt<'_> {
             let failing = history.failing.unwrap_or_default();
             let time_down = with_timeout(self.worker.timeout(), Box::pin(self.time_down(failing)));
             history.failing = Some(failing.saturating_sub(time_down.await.unwrap_or(failing)));
-            transition = job::decide(&result.outcome, history, &handler.policy, jitter);
+            transition = job::decide(&outcome, history, &handler.policy, jitter);
         }
 
         // Whether later jobs of the lane may pass a failed job also depends on how the handler's other jobs fare.
@@ -54,6 +55,7 @@ impl Attempt<'_> {
             failing: job.failing_ms.map(from_millis),
             in_lane: job.lane.is_some(),
             latest: claim.sequence == Sequence::Newest,
+            by_record: job.lane.is_some() && claim.active.handler.order == Order::Object,
         }
     }
 

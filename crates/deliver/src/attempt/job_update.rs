@@ -28,7 +28,7 @@ impl Attempt<'_> {
             dead_error: self.dead_error(result, transition),
             failure: self.failure(result, transition),
             attempt: self.attempt_row(result),
-            lane: self.lane_transition(transition),
+            lane: self.lane_transition(result, transition),
             by_object: claim.active.handler.order == Order::Object,
             mark: self.new_watermark(result, transition),
             next: match next {
@@ -52,7 +52,7 @@ impl Attempt<'_> {
         let handler = &self.claim.active.handler;
         let cause = cause(result, handler)?;
         let earliest_retry = if handler.recovers_from_outages() {
-            job::earliest_retry(&result.outcome, transition, &handler.policy)
+            job::earliest_retry(&self.outcome_for_retry(result), transition, &handler.policy)
         } else {
             None
         };
@@ -90,16 +90,19 @@ impl Attempt<'_> {
         })
     }
 
-    fn lane_transition(&self, transition: Transition) -> LaneTransition {
+    fn lane_transition(&self, result: &AttemptResult, transition: Transition) -> LaneTransition {
         let claim = self.claim;
         match claim.target {
             ClaimTarget::Lane(_) => {
                 let is_latest = claim.sequence == Sequence::Newest;
-                job::decide_lane(
-                    transition,
-                    is_latest,
-                    claim.active.handler.policy.on_failure,
-                )
+                let on_failure = claim.active.handler.policy.on_failure;
+                let lane = job::decide_lane(transition, is_latest, on_failure);
+                match (transition, lane, self.time_to_finish(result)) {
+                    (Transition::Dead(_), LaneTransition::Continues, Some(wait)) => {
+                        LaneTransition::Waits(wait)
+                    }
+                    _ => lane,
+                }
             }
             ClaimTarget::Job(_) => LaneTransition::KeepsPosition,
         }

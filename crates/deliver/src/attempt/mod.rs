@@ -27,6 +27,7 @@ mod split;
 mod store_result;
 pub(crate) mod streaks;
 pub(crate) mod unchanged;
+mod unfinished_requests;
 mod unknown_types;
 pub(crate) mod update_queues;
 

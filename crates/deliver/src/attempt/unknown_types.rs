@@ -1,8 +1,9 @@
 //! Keeps an event type that the application does not know from blocking the events that it does know.
 //!
 //! Some applications respond with an error to every type that they have no code for. Such an event would block its
-//! object until its retries end. So after a few minutes, it lets later events pass if its handler has never accepted an
-//! event of its type. A type that has worked before keeps the order, because its failure is a bug that will be fixed.
+//! record until its retries end. So after a few minutes, it lets later events pass if its handler has never accepted an
+//! event of its type. Once one of those has succeeded, the rejected job is dead (`store/sql/ordering/passed.rs`). A type
+//! that has worked before keeps its lane waiting, because its failure is a bug that will be fixed.
 
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ impl Attempt<'_> {
         }
 
         let has_accepted = query(&worker.pool, async |conn| {
-            streaks::has_accepted_type(conn, &handler.name, job).await
+            streaks::has_accepted_type(conn, &handler.name, (job.delivery, job.event)).await
         });
         matches!(
             with_timeout(worker.timeout(), has_accepted).await,

@@ -109,6 +109,7 @@ impl<'a> ClaimBuilder<'a> {
                 rank: heads.rank,
                 max_payload_bytes: self.max_payload_bytes,
             }),
+            by_object: lane.by_record,
             ..postpone_lane(Duration::ZERO)
         };
         Ok((update, Some(claim)))
@@ -210,6 +211,9 @@ impl<'a> ClaimBuilder<'a> {
     fn passing_rules(&self, lane: &ClaimedLane, max_jobs: i64) -> Option<Passing> {
         let request = self.request_for(lane.subscription)?;
         let handler = &request.active.handler;
+        if lane.sequence == Sequence::Newest {
+            return None;
+        }
 
         // If one claim can run the failed jobs and the later job, all failed jobs are tried. Otherwise that would repeat
         // with every claim, so only those are tried that last ran before the later job was due or the breaker closed.
@@ -224,7 +228,7 @@ impl<'a> ClaimBuilder<'a> {
         Some(Passing {
             lane: lane.lane,
             tried_since,
-            max_wait: handler.policy.block_for.unwrap_or_default(),
+            block_for: handler.policy.block_for,
         })
     }
 }

@@ -99,6 +99,9 @@ pub(super) async fn load(
         .cloned()
         .collect();
 
+    let with_creation = keys_where(&runnable, |lane| lane.by_record && lane.has_creation);
+    sorting::put_creations_first(tx, &with_creation).await?;
+
     let debounced = keys_where(&runnable, |lane| lane.is_debounced);
     let mut debounce_ends_in = debounce::release(tx, &debounced, Debounce::Configured).await?;
 
@@ -109,8 +112,11 @@ pub(super) async fn load(
         ties::settle(tx, data_keys, &with_possible_ties).await?;
     }
 
-    let with_snoozed_jobs = runnable.iter().filter(|lane| lane.has_snoozed_jobs);
-    let passing: Vec<_> = with_snoozed_jobs.filter_map(passing_rules).collect();
+    let with_passed_jobs = runnable
+        .iter()
+        .filter(|lane| lane.has_snoozed_jobs || lane.has_passed_job);
+    let passing: Vec<_> = with_passed_jobs.filter_map(passing_rules).collect();
+    passed::end_overtaken_jobs(tx, &passing).await?;
     passed::retry_before_later_jobs(tx, &passing).await?;
 
     let mut heads = load_in_order(tx, &runnable, job_limit).await?;
@@ -143,9 +149,7 @@ async fn load_in_order(
     lanes: &[ClaimedLane],
     job_limit: impl Fn(&ClaimedLane) -> i64,
 ) -> sqlx::Result<HashMap<LaneKey, Heads>> {
-    let to_sort = keys_where(lanes, |lane| {
-        lane.sequence == Sequence::Sorted && needs_comparing(lane)
-    });
+    let to_sort = keys_where(lanes, needs_sorting);
     if !to_sort.is_empty() {
         sorting::sort_by_version(&mut *tx, &to_sort).await?;
     }
@@ -163,9 +167,9 @@ async fn load_in_order(
         heads.entry(lane).or_default().jobs.push(job);
     }
 
-    for lane in &to_sort {
-        if let Some(heads) = heads.get_mut(lane) {
-            mark_out_of_order(&mut heads.jobs);
+    for lane in lanes.iter().filter(|lane| needs_sorting(lane)) {
+        if let Some(heads) = heads.get_mut(&lane.lane) {
+            mark_out_of_order(&mut heads.jobs, lane.by_record);
         }
     }
     Ok(heads)
@@ -197,12 +201,20 @@ async fn load_newest(
 
 /// Marks each job that follows one with a higher version, because sorting can't move every job. The database does that
 /// too when a job starts, but the messages of a batch are made before then.
-fn mark_out_of_order(jobs: &mut [Job]) {
-    let mut newest = None;
+/// In a record's lane, only jobs of the same part are compared.
+fn mark_out_of_order(jobs: &mut [Job], by_record: bool) {
+    let mut newest_of_parts = HashMap::new();
     for job in jobs.iter_mut().filter(|job| job.version.is_some()) {
-        job.out_of_order |= job.version < newest;
-        newest = newest.max(job.version);
+        let newest = newest_of_parts
+            .entry(job.object.filter(|_| by_record))
+            .or_default();
+        job.out_of_order |= job.version < *newest;
+        *newest = job.version.max(*newest);
     }
+}
+
+fn needs_sorting(lane: &ClaimedLane) -> bool {
+    lane.sequence == Sequence::Sorted && needs_comparing(lane)
 }
 
 /// Whether the lane's versions must be compared. A single job that is newer than all handled ones just runs.

@@ -135,7 +135,7 @@ impl Claim {
         let has_watermark = match self.sequence {
             Sequence::Received => false,
             Sequence::BeforeNewest | Sequence::Newest => true,
-            // Unless the lane is an object's, a job needs a version. Later versions could not be compared with it.
+            // Unless the lane is a record's, a job needs a version. Later versions could not be compared with it.
             Sequence::Sorted => self.active.handler.order == Order::Object || job.version.is_some(),
         };
         if !has_watermark {

@@ -14,7 +14,7 @@ use hookgate_store::sql::LaneKey;
 use hookgate_store::sql::ordering::objects::{self, ExtractedObject, Unread};
 use hookgate_store::sql::requests::deliveries::Stored;
 use hookgate_store::sql::requests::request_events::RequestEvent;
-use hookgate_store::stored_objects::{self, MAX_LOADED, Requests};
+use hookgate_store::stored_objects::{self, Found, MAX_LOADED, Requests};
 use hookgate_store::tenant;
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -177,7 +177,7 @@ fn states_of(
 ) -> Vec<State> {
     let objects = stored_objects::read(stored, request, events, unread.source, &unread.routing);
     let mut states = Vec::with_capacity(events.len());
-    for (event, (object, own)) in events.iter().zip(objects) {
+    for (event, Found { object, own, .. }) in events.iter().zip(objects) {
         let (object, version) =
             object.for_job(&own, comparable(unread, event.version), unread.is_latest);
         let key = own

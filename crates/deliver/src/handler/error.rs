@@ -34,9 +34,10 @@ impl HandlerError {
         Self::new(Outcome::Failed { retry_after: None }, text.into())
     }
 
-    /// Postpones the job for `wait` (at least a second), or until another job in the same lane finishes. Use this
-    /// method when an event depends on another event that has not arrived yet. Snoozing uses up no attempt and does not
-    /// block the lane. A job's total snooze time is limited. A snooze that would exceed the limit counts as a failure.
+    /// Postpones the job for `wait` (at least a second). Use this method when an event depends on another event that has
+    /// not arrived yet. With the default order, the job keeps its place, and its record's creation goes ahead of it. With
+    /// [`Order::Lane`](hookgate_config::Order::Lane), all later events do. Snoozing uses up no attempt. A job's total
+    /// snooze time is limited. A snooze that would exceed the limit counts as a failure.
     pub fn snooze(wait: Duration) -> Self {
         Self::new(Outcome::Snoozed { wait }, "stepped aside".to_owned())
     }
@@ -208,8 +209,7 @@ pub trait Fail<Via>: Sized {
     /// Retries the job, but not before `wait` is over.
     fn retry_after(self, wait: Duration) -> Self::Failed;
 
-    /// Postpones the job for `wait` (at least a second), or until another job in the same lane finishes. Snoozing uses
-    /// up no attempt.
+    /// Postpones the job for `wait` (at least a second), as [`HandlerError::snooze`] does.
     fn snooze(self, wait: Duration) -> Self::Failed;
 }
 

@@ -280,7 +280,8 @@ impl Named {
     /// before the provider's deadline, the sender gets the handler's response. Otherwise the sender gets the source's
     /// usual response, and the job continues.
     ///
-    /// This option can't be combined with ordering, because a job that waits for other jobs would answer too late.
+    /// A job that waits for other jobs would answer too late. So events whose sender uses the response are not ordered,
+    /// and this option can't be combined with [`Order::Lane`] or [`Order::Latest`].
     pub fn respond(mut self) -> Self {
         self.responds = true;
         self
@@ -336,7 +337,7 @@ where
         }
         Self {
             options,
-            waiting: settings.waiting(policy.order),
+            waiting: settings.waiting(policy.order, self.responds),
             global_concurrency: settings.global_concurrency,
             per_tenant: settings.tenant_limits(),
             when_changed: settings.when_changed.clone().unwrap_or_default(),
@@ -347,7 +348,6 @@ where
 
     fn complete(self, kind: HandlerKind, runner: Arc<dyn Run>) -> Handler {
         let mut options = self.options;
-        options.order = options.order.for_handler(self.responds);
         (options.attempts, options.give_up_after) =
             config::bounds(self.attempts, options.give_up_after);
         options.ordering_key.take_if(|places| places.is_empty());

@@ -66,7 +66,7 @@ impl Handler {
         if self.when_changed.is_empty() {
             return None;
         }
-        if self.order == Order::None || self.batching.is_some() {
+        if self.order == Order::None || self.responds || self.batching.is_some() {
             return Some("can't be combined with `Order::None`, `respond` or batches".to_owned());
         }
 
@@ -142,7 +142,7 @@ pub impl Handler {
             })?;
         }
 
-        if self.responds && self.order != Order::None {
+        if self.responds && matches!(self.order, Order::Lane | Order::Latest) {
             return Err(E::RespondsInOrder(name()));
         }
         if self.policy.hold_for.is_some_and(|limit| limit.is_zero()) {
@@ -256,8 +256,8 @@ pub enum DefinitionError {
     },
     /// The handler both answers requests and uses ordering. A job that waits for other jobs would answer too late.
     #[error(
-        "handler `{0}` both responds to requests and uses ordering: a job that waits for other jobs would respond \
-         too late, so use Order::None or let another handler respond"
+        "handler `{0}` both responds to requests and orders all of them: a job that waits for other jobs would \
+         respond too late, so use the default order or let another handler respond"
     )]
     RespondsInOrder(String),
     /// Two handlers would both produce the response to the same request.

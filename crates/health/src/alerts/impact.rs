@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::findings::Finding;
 
 /// The findings whose `count` is a number of jobs or requests.
-static COUNTS_EVENTS: [&FindingKind; 11] = [
+static COUNTS_EVENTS: [&FindingKind; 12] = [
     &kinds::JOB_DEAD,
+    &kinds::JOB_OVERTAKEN,
     &kinds::JOB_HELD,
     &kinds::JOB_RETRYING,
     &kinds::QUEUE_OLD,

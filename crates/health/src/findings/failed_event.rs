@@ -6,6 +6,7 @@
 use hookgate_base::counted;
 use hookgate_base::sealing::sealed_text;
 use hookgate_store::sql::queue::blocked_lanes::{self, BlockedLanes};
+use hookgate_store::sql::queue::streaks;
 use hookgate_store::sql::sql;
 use serde_json::json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
@@ -87,8 +88,15 @@ async fn describe_blocking(
         );
     }
 
+    let event = (job.delivery, job.event);
+    let outlook = if streaks::has_accepted_type(conn, &blocked.handler, event).await? {
+        "Fix the error, and the events are delivered in order"
+    } else {
+        "Fix the error. The handler has never accepted this type, so if it keeps rejecting the event, the later ones \
+         will go ahead without it"
+    };
     finding.advice = format!(
-        "Fix the error, and the events are delivered in order. To skip the failed event instead, run `{}`",
+        "{outlook}. To skip the failed event instead, run `{}`",
         job.skip_command
     );
     if blocked.lanes > 1 {

@@ -25,7 +25,7 @@ const MANY_FAILING_JOBS: i64 = 10;
 /// The job's error keeps the facts.
 const LISTED_FOR: Duration = Duration::from_secs(3 * 24 * 3600);
 /// How long a call counts as recent. Otherwise one old call would silence the alerts for later ones.
-const RECENT: Duration = Duration::from_secs(600);
+pub(super) const RECENT: Duration = Duration::from_secs(600);
 /// How many pauses of tenants and endpoints get a finding each.
 const MAX_CUSTOMER_PAUSES: usize = 20;
 /// The subject of the finding about `pause --all`.

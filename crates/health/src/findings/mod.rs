@@ -19,6 +19,7 @@ pub mod locks;
 mod long_pauses;
 mod notices;
 mod outbox;
+mod overtaken;
 mod processes;
 mod proxies;
 mod removed_handlers;
@@ -86,6 +87,7 @@ async fn run_checks(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Res
     check!("faults of intake logs", intake::faults, receiving);
     check!("intake logs of others", intake::unshared_logs);
     check!("dead jobs", handlers::dead_jobs);
+    check!("overtaken jobs", overtaken::overtaken_jobs);
     check!("steps", handlers::unsettled);
     check!("lanes", handlers::stopped_lanes);
     check!("former keys", handlers::former_lanes);

@@ -44,7 +44,8 @@ pub(super) struct Dead {
     pub(super) reasons: String,
 }
 
-/// Counts dead jobs, except those that were cancelled, dismissed, erased or moved. A compensation that was cancelled recently does
+/// Counts dead jobs, except those that were cancelled, dismissed, erased or moved, and those in `overtaken.rs`.
+/// A compensation that was cancelled recently does
 /// count, because its step is never undone. So does a call with an unknown effect on which nobody decided in time.
 pub(super) async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<Dead>> {
     let query = "\
@@ -62,7 +63,7 @@ pub(super) async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<Dead>> {
                            from hookgate.dead d
                            join hookgate.subscriptions u on u.id = d.subscription
                            join hookgate.handlers h on h.id = u.handler
-                          where d.redriven_to is null and not d.erased and d.dismissed_at is null
+                          where d.redriven_to is null and not d.erased and d.dismissed_at is null and d.reason <> 'overtaken'
                             -- A rejected command is dismissed when its caller fetches the result, which takes a moment.
                             and not (d.reason = 'permanent' and d.died_at > now() - interval '10 seconds'
                                      and (select provider = 'api' from hookgate.sources where id = u.source))) d

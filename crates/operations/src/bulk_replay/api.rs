@@ -69,6 +69,9 @@ pub struct ReplayPlan {
     /// The number of those deliveries with a cancelled job that would run. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cancelled: Option<i64>,
+    /// The number with a dead job that later events have overtaken. The plan shows those as its later events.
+    #[serde(skip)]
+    pub(super) overtaken: i64,
     /// When the oldest and the newest of the deliveries to replay were received.
     pub oldest: Option<Stamp>,
     pub newest: Option<Stamp>,
@@ -107,7 +110,7 @@ impl ReplayPlan {
 
 /// The events that are newer than a replayed event about the same object, and that its handler has already processed.
 /// Each object is counted once per handler.
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct LaterEvents {
     /// The number of objects that would end on an older event, unless `run_later_events` is set.
     pub objects: i64,

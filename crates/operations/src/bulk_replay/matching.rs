@@ -246,6 +246,8 @@ pub(super) struct Count {
     pub(super) replayed_ids: Option<Vec<Uuid>>,
     /// How many of those have a cancelled job that would run.
     pub(super) cancelled: i64,
+    /// How many have a dead job that later events have overtaken.
+    pub(super) overtaken: i64,
     /// How many have something to replay, but no guards. `replayed` includes them only if the replay is forced.
     pub(super) unguarded: i64,
     /// How many have an uncertain dead job, and the first [`MAX_LISTED_UNCERTAIN`] of them.

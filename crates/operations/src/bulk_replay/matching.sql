@@ -78,7 +78,8 @@ matching as not materialized (
      -- has no event in the delivery. A delivery with several events can have jobs in different states, and the first
      -- matching `when` takes precedence.
      cross join lateral (
-           select t.handler, t.subscription, t.active, t.patterns, t.condition, z.has_uncertain, z.has_cancelled, z.died_at,
+           select t.handler, t.subscription, t.active, t.patterns, t.condition, z.has_uncertain, z.has_cancelled,
+                  z.has_overtaken, z.died_at,
                   case
                   when z.has_certain then 'dead'
 
@@ -239,7 +240,8 @@ matching as not materialized (
             -- `z` summarizes that subscription's dead jobs for the delivery.
             cross join lateral (
                   select bool_or(is_uncertain) is true as has_uncertain, bool_and(is_uncertain) is false as has_certain,
-                         bool_or(reason = 'cancelled') is true as has_cancelled, min(died_at) as died_at
+                         bool_or(reason = 'cancelled') is true as has_cancelled,
+                         bool_or(reason = 'overtaken') is true as has_overtaken, min(died_at) as died_at
                     from dead_job x
                    where x.delivery = d.id and x.subscription = t.subscription and x.redriven_to is null
                      \if :skips_dismissed
@@ -396,10 +398,11 @@ select (select h.name from hookgate.handlers h where h.id = f.handler) as handle
        count(distinct id) filter (where runs) as replayed,
        case when f.handler is not null then array_agg(id) filter (where runs) end as replayed_ids,
        count(distinct id) filter (where runs and has_cancelled) as cancelled,
+       count(distinct id) filter (where runs and has_overtaken) as overtaken,
        count(distinct id) filter (where has_work and is_unguarded) as unguarded,
        min(received_at) filter (where runs) as oldest,
        max(received_at) filter (where runs) as newest
-  from (select id, received_at, handler, has_uncertain, has_cancelled and not is_admitted as has_cancelled,
+  from (select id, received_at, handler, has_uncertain, has_overtaken, has_cancelled and not is_admitted as has_cancelled,
                case when is_admitted then 'filtered' else state end as state,
                is_selected and not is_excluded or is_admitted as has_work,
                is_excluded, is_unguarded

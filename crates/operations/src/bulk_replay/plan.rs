@@ -80,6 +80,7 @@ pub(super) async fn plan(
                     plan.deliveries += count.replayed;
                     plan.cancelled =
                         Some(plan.cancelled.unwrap_or(0) + count.cancelled).filter(|all| *all > 0);
+                    plan.overtaken += count.overtaken;
                     plan.unguarded += count.unguarded;
                     if runs_dead {
                         plan.uncertain += count.uncertain;

@@ -128,6 +128,13 @@ async fn start(
     }
     let (expected, unguarded, uncertain) = (plan.deliveries, plan.unguarded, plan.uncertain);
     plan.confirmation.check(shown, "the plan")?;
+    if plan.overtaken > 0 && shown.is_none() && asked.count.is_none() {
+        return Err(ApiError::Conflict(
+            "this replay would run events that later ones have overtaken, and so could overwrite newer data: confirm \
+             its plan (--plan), which counts the later events. To run those again afterwards, add --run-later-events"
+                .to_owned(),
+        ));
+    }
     let may_repeat_effects = force || run_uncertain || run_later_events;
     if shown.is_none() || asked.count.is_some() {
         check_count(expected, may_repeat_effects, asked.count)?;

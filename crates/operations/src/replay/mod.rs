@@ -607,7 +607,7 @@ pub(super) fn job(
         )
 }
 
-/// Moves those of these jobs whose handler has `order = "object"` to their objects' lanes.
+/// Moves those of these jobs whose handler has `order = "object"` to their records' lanes.
 pub(super) async fn order_by_object(
     tx: &mut PgConnection,
     keys: &DataKeys,

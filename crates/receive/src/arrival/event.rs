@@ -1,6 +1,7 @@
 //! Computes the values that the recording transaction writes for each event of a request.
 
 use hookgate_providers::{Event, IdNames, Provider};
+use hookgate_store::event_record::EventRecord;
 use hookgate_store::hashes::{MAX_READABLE_BYTES, first_16, object_key, receipt_key};
 use hookgate_store::object::EventObject;
 use hookgate_store::sql::requests::repeats::Guard;
@@ -44,6 +45,9 @@ pub(super) struct ArrivedEvent {
     /// has several objects. A worker then reads the stored request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) object: Option<EventObject>,
+    /// `None` if an earlier release wrote the event to the intake log, or if it was rebuilt from a stored delivery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) record: Option<EventRecord>,
     /// The provider's id of the event. Like the type and the ordering key below, it is truncated and sanitized.
     pub(super) readable_id: Option<String>,
     pub(super) readable_type: Option<String>,
@@ -89,6 +93,7 @@ impl ArrivedEvent {
             no_dedup: event.dedup_key.is_none(),
             version: event.version,
             object: (!event.is_compound).then(|| EventObject::new(event.object.as_deref())),
+            record: Some(EventRecord::new(event)),
             readable_id: readable(&event.delivery_id),
             readable_type: readable(&event.event_type),
             readable_key: readable(&event.ordering_key),

@@ -4,6 +4,7 @@ use std::ptr;
 use std::sync::OnceLock;
 
 use hookgate_providers::{Event, Object, Provider, find};
+use hookgate_store::event_record::EventRecord;
 use hookgate_store::hashes::storable_key;
 use hookgate_store::object::{EventObject, ObjectKey};
 use hookgate_store::registry::Subscription;
@@ -72,11 +73,11 @@ impl Arrival {
         }
     }
 
-    /// Returns the object by which the event at `index` is ordered. A test event has none, so that no real event waits
-    /// behind it.
-    pub(super) fn object(&self, index: usize) -> EventObject {
+    /// Returns the object and the record by which the event at `index` is ordered. A test event has none, so that no
+    /// real event waits behind it.
+    pub(super) fn object_and_record(&self, index: usize) -> (EventObject, EventRecord) {
         if self.is_test() {
-            return EventObject::new(None);
+            return (EventObject::new(None), EventRecord::UNKNOWN);
         }
 
         let event = &self.events[index];
@@ -86,7 +87,14 @@ impl Arrival {
                 .object(&self.provider, event.pointer.as_deref());
             EventObject::new(object.as_ref())
         });
-        object.with_event_version(self.comparable_version(index))
+        let record = event.record.unwrap_or_else(|| {
+            self.parts()
+                .record(&self.provider, event.pointer.as_deref())
+        });
+        (
+            object.with_event_version(self.comparable_version(index)),
+            record,
+        )
     }
 
     /// Returns the version of the event at `index`, in the unit that all versions of its provider are converted to.

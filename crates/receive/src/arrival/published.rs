@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chrono::{DateTime, Utc};
 use hookgate_base::{headers, hops};
 use hookgate_providers::{Headers, Provider};
+use hookgate_store::event_record::EventRecord;
 use hookgate_store::hashes::{first_16, receipt_key, storable_key};
 use hookgate_store::object::EventObject;
 use hookgate_store::sql::requests::outbox::Message;
@@ -39,6 +40,7 @@ impl Arrival {
             object: Some(EventObject::from_ordering_key(
                 message.ordering_key.is_some(),
             )),
+            record: Some(EventRecord::UNKNOWN),
             ..ArrivedEvent::default()
         };
 

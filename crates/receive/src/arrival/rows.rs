@@ -133,7 +133,12 @@ impl Arrival {
         };
 
         if subscription.by_object {
-            job.order_by_object(self.object(index), &self.custom_key(index, subscription));
+            let custom = self.custom_key(index, subscription);
+            job.order_by_record(
+                self.object_and_record(index),
+                &custom,
+                subscription.routing.respond,
+            );
         }
         Some(job)
     }

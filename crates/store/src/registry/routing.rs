@@ -9,6 +9,7 @@ use hookgate_base::headers;
 use hookgate_base::unpack::{Packed, run_blocking_if};
 use hookgate_providers::{Locate, Object, Placed, Places, Provider, Request, find, place};
 
+use crate::event_record::EventRecord;
 use crate::sql::config::registry::Routing;
 use crate::sql::requests::deliveries::Stored;
 
@@ -91,6 +92,17 @@ impl<'a> RequestParts<'a> {
     pub fn object(&self, provider: &Provider, pointer: Option<&str>) -> Option<Object> {
         self.read(|request| provider.objects_at(request, &[pointer]))
             .pop()?
+    }
+
+    /// The record of the request's event, or of the batch element at `pointer`.
+    pub fn record(&self, provider: &Provider, pointer: Option<&str>) -> EventRecord {
+        let event = self
+            .read(|request| provider.events_at(request, &[pointer]))
+            .pop()
+            .flatten();
+        event
+            .as_ref()
+            .map_or(EventRecord::UNKNOWN, EventRecord::new)
     }
 
     /// Calls `read` with the request in the form that providers take. If the body is expensive to decompress, the call

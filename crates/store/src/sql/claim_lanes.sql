@@ -33,6 +33,14 @@ returning l.lane, l.subscription, l.in_order_to, l.tenant_key, l.snoozed > 0 as 
                                 when s.ordering = 'object' or s.routing ?| array['reorder_ms', 'quiet_ms'] then 'sorted' end
                       from hookgate.routes s where s.id = l.subscription), 'received') as sequence,
 
+          (select s.ordering = 'object' from hookgate.routes s where s.id = l.subscription) is true as by_record,
+
+          -- An early retry ends a job's `snoozed_until`, so the lane's count of snoozed jobs may miss this one.
+          (select j.lets_others_pass from hookgate.jobs j where j.lane = l.lane order by j.seq limit 1) is true as has_passed_job,
+
+          l.pending > 1 and exists (select from (select stage from hookgate.jobs where lane = l.lane order by seq limit 500) j
+                                     where j.stage = 'created') as has_creation,
+
           -- When the source's `tenant_from` last changed. The first condition is checked only once, and saves the
           -- lookups if no source has tenants.
           (select coalesce(extract(epoch from tenants_changed_at) * 1000000, 0)::bigint from hookgate.sources
@@ -43,8 +51,10 @@ returning l.lane, l.subscription, l.in_order_to, l.tenant_key, l.snoozed > 0 as 
           -- The first job must be compared with other queued jobs, with dead ones, and with a watermark that is not older.
           (l.pending > 1
            or (select true from hookgate.dead d where d.lane = l.lane limit 1)
-           or l.version is not null
-              and l.version >= (select j.version from hookgate.jobs j where j.lane = l.lane order by j.seq limit 1)
+           or (select l.version >= j.version
+                      or j.object < 0 and (select m.version from hookgate.object_marks m
+                                            where (m.lane, m.object) = (l.lane, j.object)) >= j.version
+                 from hookgate.jobs j where j.lane = l.lane order by j.seq limit 1)
           ) is true as may_tie,
 
           -- A lane that compares versions needs each job's object. Replayed and restored jobs have none yet.

@@ -19,14 +19,16 @@
 -- starts_jobs    An update has a next job.
 -- logs_attempts  The attempts are to be recorded.
 --
--- A job's `seq` is its position in its lane. Its `object` is 0 if the whole lane is about one object, whose watermark
--- is then in the lane's row. A negative `object` is one of several in the lane, and has its own watermark (object.rs).
+-- A job's `seq` is its position in its lane. Its `object` is 0 if it is about the lane's one object or record, whose
+-- watermark is in the lane's row. A negative `object` is one of several in the lane, and has its own watermark
+-- (object.rs). With `by_object`, it is a part of the lane's record, and is compared with no other part.
 with step as materialized (
     -- Rows are looked up by key in locking lateral subqueries, and then updated by `ctid`. While the tables are nearly
     -- empty, a plain join would be planned as a scan of all jobs. Postgres would keep using that cached plan even with
     -- 100,000 jobs.
     select s.*,
-           l.ctid as lane_at, l.pending, l.pausing, l.snoozed, l.done_seq, l.version as lane_version, l.raises,
+           l.ctid as lane_at, l.pending, l.pausing, l.snoozed, l.done_seq, l.version as lane_version,
+           l.raises and (s.by_object and j.object < 0) is not true as raises,
            j.ctid as job_at, j.retention, j.home, j.seq, j.version as job_version, j.attempt, j.elements, j.ambiguous,
            j.out_of_order, j.started_at as job_started_at, j.object, j.replaced_version,
            \if :starts_jobs
@@ -43,8 +45,9 @@ with step as materialized (
                leaves bool, dead_reason text, dead_error text,
                -- If the job stays queued: its new state, the increments of its counters, and its delay. `starts_timer`
                -- starts the `give_up_after` timer without counting a failure. `outside` moves the job out of its lane.
+               -- With `keeps_order`, later jobs wait for a snoozed job.
                state text, attempts int, failures int, starts_timer bool, rescues int, wait float8, outside bool,
-               snooze float8, lets_others_pass bool,
+               snooze float8, keeps_order bool, lets_others_pass bool,
                -- If the attempt failed: why, and the time after which the job may be retried early.
                cause jsonb, earliest_retry float8,
                -- The attempt's row.
@@ -164,7 +167,8 @@ requeued_jobs as (
            snoozed_ms = j.snoozed_ms + coalesce(s.snooze, 0)::bigint,
            lets_others_pass = s.lets_others_pass is true,
            snoozed_until = clock_timestamp()
-                           + case when s.lets_others_pass then s.wait else s.snooze end * interval '1 millisecond'
+                           + case when s.lets_others_pass then s.wait when s.keeps_order is not true then s.snooze end
+                             * interval '1 millisecond'
       from step s
      where j.ctid = s.job_at and not s.leaves
 ),
@@ -183,10 +187,13 @@ started_jobs as (
            -- The job is out of order if the lane has already finished a job that arrived later or has a higher version.
            -- With `order = "latest"`, arrival order counts only for jobs without a version, and the lane's other jobs
            -- count only if the ordering key is the object. `newest.rs` compares the jobs of other objects.
-           out_of_order = j.out_of_order or coalesce(
-                              (s.next_first or j.object = 0)
-                              and (s.done_seq > j.seq and (s.next_first or j.version is null)
-                                   or greatest(case when s.raises then s.version end, s.lane_version) > j.version), false),
+           out_of_order = j.out_of_order or case
+               when s.by_object and j.object < 0 then
+                    hookgate.is_outdated_part(j.lane, j.object, j.subscription, j.version, j.seq)
+                    or s.object = j.object and s.version > j.version
+               else (s.next_first or j.object = 0)
+                    and (s.done_seq > j.seq and (s.next_first or j.version is null)
+                         or greatest(case when s.raises then s.version end, s.lane_version) > j.version) end is true,
            ambiguous = j.ambiguous or s.next_tied is true,
            waits_since = null
       from step s
@@ -209,16 +216,17 @@ payloads as (
 updated_lanes as (
     update hookgate.lanes l
        set pending = l.pending - (s.leaves or s.outside is true)::int,
-           -- A job that starts with a lower `seq` than `done_seq` is out of order. In an object's lane, a job that died
-           -- or was outdated does not count.
+           -- A job that starts with a lower `seq` than `done_seq` is out of order. In a record's lane, a job that died,
+           -- was outdated or describes a part does not count.
            done_seq = greatest(l.done_seq, case when s.leaves and s.outcome is distinct from 'unhandled'
                                                      and (s.raises or s.by_object is not true) then s.seq end),
            -- When a job of the lane ends, snoozed jobs may run again. Failed jobs that let others pass keep waiting.
-           snoozed = case when not s.leaves then l.snoozed + (s.snooze is not null or s.lets_others_pass is true)::int
+           snoozed = case when not s.leaves then l.snoozed + (s.snooze is not null and s.keeps_order is not true
+                                                             or s.lets_others_pass is true)::int
                           when l.snoozed = 0 then 0
                           else (select count(*) from hookgate.jobs a
                                  where a.lane = l.lane and a.snoozed_until is not null and a.lets_others_pass) end,
-           -- An object's lane outlives the payloads, so it drops its key, which may be personal data.
+           -- A record's lane outlives the payloads, so it drops its key, which may be personal data.
            label = case when s.by_object and s.leaves and s.dead_reason is null and l.pending = 1
                          and (select true from hookgate.dead d where d.lane = l.lane limit 1) is null
                         then '' else l.label end,
@@ -232,6 +240,12 @@ updated_lanes as (
            claim = case when s.continues then l.claim end,
            due = case when s.continues or s.lane_wait is null then l.due
                       when s.unless_more and l.pending - s.leaves::int > 1 then clock_timestamp()
+                      \if :has_failures
+                      -- The record's creation has arrived during the attempt, and must not wait for the retry.
+                      when s.by_object and s.state = 'waiting' and l.pending > 1
+                           and (select stage from hookgate.jobs c where c.lane = l.lane and c.stage is not null and c.attempt = 0
+                                 order by c.seq limit 1) = 'created' then clock_timestamp()
+                      \endif
                       else clock_timestamp() + s.lane_wait * interval '1 millisecond' end,
            -- These four columns are the lane's watermark.
            version = case when s.raises then greatest(s.version, s.replaced_version, l.version) else l.version end,

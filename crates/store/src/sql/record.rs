@@ -22,6 +22,7 @@ use super::ordering::place::Place;
 use super::requests::receipts;
 use super::requests::repeats::{Guard, Repeat};
 use super::{Statement, Token};
+use crate::event_record::stage_name;
 pub use rows::{NewDelivery, NewJob, NewReceipt, NewRows};
 
 /// The jobs of a batch that this process's worker offers to start at once. The statement claims those that may start.
@@ -108,6 +109,7 @@ struct Sections {
     has_tenants: bool,
     has_offer: bool,
     has_latest: bool,
+    has_parts: bool,
 }
 
 impl Sections {
@@ -124,6 +126,7 @@ impl Sections {
             has_tenants: batch.jobs.iter().any(|job| job.tenant_key.is_some()),
             has_offer: offer.is_some(),
             has_latest: offer.is_some() && batch.jobs.iter().any(|job| job.is_latest),
+            has_parts: offer.is_some() && batch.jobs.iter().any(NewJob::is_part),
         }
     }
 }
@@ -159,6 +162,7 @@ fn record_statement(
             has_tenants = sections.has_tenants,
             has_offer = sections.has_offer,
             has_latest = sections.has_latest,
+            has_parts = sections.has_parts,
         ],
         parameters = [
             generation = generation,
@@ -216,6 +220,7 @@ fn record_statement(
             job_wait_ms = jobs.iter().map(|j| j.wait_ms).bind_iter(),
             job_is_latest = jobs.iter().map(|j| j.is_latest).bind_iter(),
             job_object = jobs.iter().map(|j| j.object).bind_iter(),
+            job_stage = jobs.iter().map(|j| j.stage.map(stage_name)).bind_iter(),
             job_received_at = places.iter().map(|p| p.map(|p| p.received_at)).bind_iter(),
             job_answered_at = places.iter().map(|p| p.map(|p| p.answered_at)).bind_iter(),
             job_is_unsure = places

@@ -17,6 +17,7 @@
 -- has_lanes          A job is in a lane.
 -- has_offer          The worker of this process has offered to start some of the jobs.
 -- has_latest         There is an offer, and a job has `order = "latest"`.
+-- has_parts          There is an offer, and a job describes a part of its record.
 -- has_whole_batches  A handler takes all events of a request in one job.
 -- has_delays         A handler delays its jobs.
 -- has_tenants        A job belongs to a tenant.
@@ -225,6 +226,11 @@ event_job as (
            and (j.eager or j.lane is null
                 or (select l.version >= coalesce(j.version, l.version) from hookgate.lanes l where l.lane = j.lane) is not true)
            \endif
+           \if :has_parts
+           and (j.eager or not exists (select from hookgate.object_marks m
+                                        where (m.lane, m.object) = (j.lane, j.object)
+                                          and m.version >= coalesce(j.version, m.version) offset 0))
+           \endif
            \if :has_latest
            -- With `order = "latest"`, the job must be newer than all that its lane has handled. A tie, a dead job or a
            -- watermark without a version needs the full comparison in ordering/select_next.sql. Object 1 is `UNKNOWN`.
@@ -245,9 +251,9 @@ event_job as (
       from unnest((select :job_delivery::uuid[]), :job_event::int[], :job_subscription::int[], :job_retention::text[],
                   :job_lane::bytea[], :job_lane_label::text[], :job_version::bigint[], :job_takes_whole_batch::bool[],
                   :job_wait_ms::int[], :job_is_latest::bool[], :job_received_at::timestamptz[],
-                  :job_answered_at::timestamptz[], :job_is_unsure::bool[], :job_object::bigint[])
+                  :job_answered_at::timestamptz[], :job_is_unsure::bool[], :job_object::bigint[], :job_stage::text[])
            with ordinality as j(delivery, event, subscription, retention, lane, label, version, whole, wait_ms, eager,
-                                received_at, answered_at, is_unsure, object, ord)
+                                received_at, answered_at, is_unsure, object, stage, ord)
       join new_receipt using (delivery, event)
      where (select count(*) from delivery) >= 0
        \if :checks_repeats
@@ -258,13 +264,13 @@ event_job as (
 -- The jobs to insert.
 job as (
     select delivery, event, subscription, retention, lane, label, version, null::int[] as elements, wait_ms, eager,
-           received_at, answered_at, is_unsure, object, ord, tenant_key, may_start
+           received_at, answered_at, is_unsure, object, stage, ord, tenant_key, may_start
       from event_job where not whole
     \if :has_whole_batches
      union all
     -- A handler that processes whole batches gets one job, at the position of the first new event.
     select delivery, event, subscription, retention, lane, label, version, elements, wait_ms, eager,
-           received_at, answered_at, is_unsure, object, ord, tenant_key, may_start
+           received_at, answered_at, is_unsure, object, stage, ord, tenant_key, may_start
       from (select w.*, array_agg(event) over (partition by delivery, subscription) as elements,
                    row_number() over (partition by delivery, subscription order by event) as place
               from event_job w where whole) w
@@ -333,16 +339,22 @@ unordered_job as (
                               and l.done_seq < excluded.next_seq
                               and l.in_order_to is null
                               -- `event_job` has compared the versions, but has not seen a job that ended since the snapshot.
-                              and (l.version is null and not excluded.eager
-                                   or l.xmin = (select seen.xmin from hookgate.lanes seen where seen.lane = l.lane))
+                              and (
+                                   \if :has_parts
+                                   \else
+                                   l.version is null and not excluded.eager or
+                                   \endif
+                                   l.xmin = (select seen.xmin from hookgate.lanes seen where seen.lane = l.lane))
                        offset 0) as offer(is_claimed)),
            \else
            state = case when l.state = 'idle' then 'ready' else l.state end,
            \endif
            -- A lane with snoozed jobs also becomes due, because such a job may be waiting for the new event.
+           -- So may a failing job, if the new event creates its record.
            due = case when l.state = 'idle' then excluded.due
                       when l.snoozed > 0 then least(greatest(l.due, now()), excluded.due)
                       when excluded.eager then least(l.due, excluded.due)
+                      when l.due > excluded.due and l.lane in (select lane from job where stage = 'created') then excluded.due
                       else l.due end,
            class = least(l.class, excluded.class)
     returning lane, next_seq, version, lacks_version,
@@ -353,7 +365,7 @@ unordered_job as (
 lane_job as (
     insert into hookgate.jobs
            (delivery, event, subscription, run, retention, class, lane,
-            seq, object, version, elements, tenant_key, out_of_order,
+            seq, object, stage, version, elements, tenant_key, out_of_order,
             due, waits_since, quiet_ms,
             state, attempt, started_at)
     select j.delivery, j.event, j.subscription, 0, j.retention, 0, j.lane,
@@ -363,7 +375,7 @@ lane_job as (
                  case when j.answered_at < clock_timestamp()
                        and (not j.eager and j.object = 0 and j.version > l.version and not l.lacks_version) is not true
                       then (extract(epoch from j.answered_at) * 1000000)::bigint + j.event end),
-           j.object, j.version, j.elements, j.tenant_key,
+           j.object, j.stage, j.version, j.elements, j.tenant_key,
            -- Idle lanes without a watermark are purged after an hour, so a newer job may have run without leaving a trace.
            coalesce(j.is_unsure and j.answered_at < now() - 3600 * interval '1 second' and not j.eager, false),
            \if :has_delays

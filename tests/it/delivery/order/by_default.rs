@@ -1,4 +1,4 @@
-//! A handler without `order` gets the events of one object one at a time. The engine's model has random histories.
+//! A handler without `order` gets the events of one record one at a time. The engine's model has random histories.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::support::rows::count;
 use crate::support::work::{execute, lanes, make_jobs_due, unfinished};
 
 impl OrderFixture {
-    async fn post_webhook(&self, request: Signed) -> Uuid {
+    pub(super) async fn post_webhook(&self, request: Signed) -> Uuid {
         let response = request.send(self.gateway.ingest_addr().unwrap()).await;
         response.id().parse().unwrap()
     }
@@ -41,7 +41,7 @@ impl OrderFixture {
         .await;
     }
 
-    async fn flags(&self, deliveries: &[Uuid]) -> Vec<String> {
+    pub(super) async fn flags(&self, deliveries: &[Uuid]) -> Vec<String> {
         eventually("no unfinished job", 0, async || {
             unfinished(&self.pool).await
         })
@@ -54,7 +54,7 @@ impl OrderFixture {
     }
 }
 
-fn retrying_hourly(handler: Named) -> Named {
+pub(super) fn retrying_hourly(handler: Named) -> Named {
     handler.retry(&[Duration::from_secs(3600)]).attempts(9)
 }
 
@@ -166,12 +166,12 @@ async fn a_creation_that_arrives_second_runs_before_the_failed_update_of_the_sam
         .post_webhook(subscription_event("created", "incomplete"))
         .await;
 
-    make_jobs_due(&fixture.pool).await;
     fixture.runs(created).await;
+    make_jobs_due(&fixture.pool).await;
     fixture.runs(updated).await;
     assert_eq!(
         fixture.flags(&[created, updated]).await,
-        ["ok!", "failed ok"]
+        ["ok", "failed ok"]
     );
 }
 

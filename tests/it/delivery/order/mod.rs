@@ -11,6 +11,7 @@ mod objects;
 mod on_failure;
 mod operators;
 mod overlaps;
+mod records;
 mod reorder_window;
 mod replays;
 mod tenants;

@@ -8,7 +8,7 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
 use crate::support::rows::count;
-use crate::support::work::{execute, make_jobs_due};
+use crate::support::work::{dead_reasons, execute, make_jobs_due};
 
 const ONE_HOUR_LATER: &str =
     "update hookgate.jobs set failing_since = failing_since - interval '1 hour'";
@@ -44,20 +44,40 @@ impl OrderFixture {
 }
 
 #[tokio::test]
-async fn a_known_type_passes_an_unknown_one_which_is_flagged_when_it_runs() {
+async fn a_known_type_passes_an_unknown_one_which_then_runs_only_by_a_replay() {
     let mut fixture = OrderFixture::with_long_backoff().await;
     let created = fixture.send_invoice_event("created", 1).await;
     fixture.rejects(created).await;
     fixture.has_passable_jobs(1).await;
 
-    // The failed event gets another chance before it is overtaken. After that it follows its backoff.
+    // The failed event gets another chance before it is overtaken.
     let paid = fixture.send_invoice_event("paid", 2).await;
     fixture.rejects(created).await;
     fixture.runs(paid).await;
-    fixture.lane_is("ready", 1).await;
+    fixture.lane_is("idle", 0).await;
+    assert_eq!(dead_reasons(&fixture.pool).await, ["overtaken"]);
+
+    let status = fixture.read("attention").await.to_string();
+    assert!(
+        status.contains("job.overtaken") && !status.contains("job.dead"),
+        "{status}"
+    );
+    assert!(
+        status.contains("--event 'invoice.created' --state dead"),
+        "{status}"
+    );
+
+    // A resend by the provider is no decision of an operator.
+    fixture.send_invoice_event("created", 1).await;
     let voided = fixture.send_invoice_event("voided", 3).await;
     fixture.runs(voided).await;
-    fixture.lane_is("ready", 1).await;
+    fixture.lane_is("idle", 0).await;
+
+    let request = json!({"filter": {"state": "dead", "event": "invoice.created"}, "plan": true});
+    let (_, plan) = fixture.post("replays", request).await;
+    let unconfirmed = json!({"filter": {"state": "dead"}});
+    assert_eq!(fixture.post("replays", unconfirmed).await.0, 409);
+    assert_eq!(plan["later_events"]["events"], 2, "{plan}");
 
     fixture
         .post(&format!("deliveries/{created}/replay"), json!({}))

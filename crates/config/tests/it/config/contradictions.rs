@@ -108,7 +108,7 @@ fn each_contradiction_names_both_settings() {
             Error,
             &[
                 "`forward.billing.respond` is true",
-                "`forward.billing.order` is not \"none\"",
+                "`forward.billing.order` is \"lane\"",
             ],
         ),
         (

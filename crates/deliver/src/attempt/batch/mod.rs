@@ -377,7 +377,7 @@ impl Attempt<'_> {
         let _storing = claim.active.stages.enter(Stage::Storing);
         let transition = match storing {
             StoreAction::Shared { jitter } => job::decide_after_batch_failure(
-                &result.outcome,
+                &self.outcome_for_retry(&result),
                 job.failures.unsigned_abs(),
                 &claim.active.handler.policy,
                 jitter,

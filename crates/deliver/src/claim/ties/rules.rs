@@ -5,20 +5,20 @@
 
 use std::sync::LazyLock;
 
-use hookgate_providers::{ALL, Object, Objects, Provider, Request, document};
+use hookgate_providers::{ALL, Objects, Provider, Request, Stage, document};
 use serde_json::Value;
 
 /// The names of the providers whose events say anything about their order.
 pub(super) static PROVIDERS: LazyLock<Vec<&'static str>> = LazyLock::new(|| {
     ALL.iter()
-        .filter(|provider| provider.objects() == Objects::Defined)
+        .filter(|provider| provider.objects() == Objects::Defined || provider.has_records())
         .map(|provider| provider.name)
         .collect()
 });
 
 /// What one event says of its object. There is no `Debug`, because this is content.
 pub(super) struct OrderingFacts {
-    /// See [`Object::key`].
+    /// The key of the object. For an event without one, the name and part of its record.
     object: String,
     /// The event's stage in the object's life. A higher rank comes later.
     rank: Option<u8>,
@@ -29,13 +29,24 @@ pub(super) struct OrderingFacts {
 }
 
 impl OrderingFacts {
-    /// Returns `None` unless the request has exactly one event, and that has an object.
+    /// Returns `None` unless the request has exactly one event, and that has an object or a record.
     pub(super) fn new(provider: &Provider, request: &Request<'_>) -> Option<Self> {
         let events = provider.claimed_events(request);
         let [event] = events.as_slice() else {
             return None;
         };
-        let object: &Object = event.object.as_deref()?;
+        let (object, rank, state_pointer) = match (&event.object, &event.record) {
+            (Some(object), _) => (object.key(), object.rank, object.state_pointer),
+            (None, Some(record)) => {
+                let part = record.part.as_deref().unwrap_or_default();
+                (
+                    format!("{}\n{part}", record.name),
+                    Some(rank_of(record.stage)),
+                    "",
+                )
+            }
+            (None, None) => return None,
+        };
 
         let whole: Value = serde_json::from_slice(&document(provider, request)).unwrap_or_default();
         let body = whole.pointer(event.pointer.as_deref().unwrap_or_default())?;
@@ -45,12 +56,9 @@ impl OrderingFacts {
             body,
         );
         Some(Self {
-            object: object.key(),
-            rank: object.rank,
-            state: body
-                .pointer(object.state_pointer)
-                .cloned()
-                .unwrap_or_default(),
+            object,
+            rank,
+            state: body.pointer(state_pointer).cloned().unwrap_or_default(),
             previous: previous
                 .filter(|values| values.as_object().is_some_and(|fields| !fields.is_empty())),
         })
@@ -79,6 +87,14 @@ impl OrderingFacts {
     pub(super) fn is_identical(&self, other: &Self) -> bool {
         !self.state.is_null()
             && (&self.object, self.rank, &self.state) == (&other.object, other.rank, &other.state)
+    }
+}
+
+fn rank_of(stage: Option<Stage>) -> u8 {
+    match stage {
+        Some(Stage::Created) => 0,
+        None => 1,
+        Some(Stage::Deleted) => u8::MAX,
     }
 }
 

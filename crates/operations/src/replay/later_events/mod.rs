@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use hookgate_base::sealing::DataKeys;
+use hookgate_store::object::ObjectKey;
 use hookgate_store::sql::admin::replays::WorkState;
 use hookgate_store::sql::config::registry::SubscriptionRow;
 use hookgate_store::sql::retention::partitions::stamped_at;
@@ -78,7 +79,14 @@ impl Job {
 #[derive(Debug, Clone)]
 struct Event {
     job: Job,
-    version: Option<i64>,
+    version: Version,
+}
+
+/// The version of a part of a record, or of a whole object. Only those of the same part can be compared.
+#[derive(Debug, Clone, Copy)]
+struct Version {
+    part: ObjectKey,
+    number: Option<i64>,
 }
 
 impl Event {
@@ -86,7 +94,8 @@ impl Event {
         if self.job.key() == other.job.key() {
             return false;
         }
-        match self.version.zip(other.version) {
+        let versions = self.version.number.zip(other.version.number);
+        match versions.filter(|_| self.version.part == other.version.part) {
             Some((own, others)) if own != others => own > others,
             // It lost the tie when it was first queued.
             Some(_) if other.job.is_superseded => true,
@@ -260,9 +269,12 @@ impl<'a> Finder<'a> {
 /// Sorts those of an object's `succeeded` events that are later than a `replayed` one. Each comes with its own position,
 /// unless an older event has a higher one. It then shares that, and its higher run number puts it second.
 fn in_order(mut succeeded: Vec<Event>, replayed: &[Event]) -> Vec<(Job, i64)> {
-    let has_versions = succeeded.iter().all(|event| event.version.is_some());
+    let part = succeeded.first().map(|event| event.version.part);
+    let has_versions = succeeded
+        .iter()
+        .all(|event| event.version.number.is_some() && Some(event.version.part) == part);
     succeeded.sort_by_key(|event| {
-        let version = event.version.filter(|_| has_versions);
+        let version = event.version.number.filter(|_| has_versions);
         (version, event.job.position(), event.job.key())
     });
 

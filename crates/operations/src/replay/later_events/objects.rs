@@ -1,10 +1,11 @@
-//! Groups finished jobs by the object that their events are about, with the versions that a worker would compare.
+//! Groups finished jobs by the object that their events are about, with the versions that a worker would compare. With the
+//! default order, a record and all its parts count as one object.
 
 use std::collections::HashMap;
 use std::time::Instant;
 
 use hookgate_base::sealing::DataKeys;
-use hookgate_store::hashes::{lane, storable_key};
+use hookgate_store::hashes::{lane, record_lane, storable_key};
 use hookgate_store::object::{ObjectKey, UNKNOWN, WHOLE_LANE};
 use hookgate_store::registry::RequestParts;
 use hookgate_store::sql::LaneKey;
@@ -12,24 +13,24 @@ use hookgate_store::sql::config::registry::SubscriptionRow;
 use hookgate_store::sql::ordering::objects::SourceOrdering;
 use hookgate_store::sql::requests::deliveries::{self, Stored};
 use hookgate_store::sql::requests::tenants;
-use hookgate_store::stored_objects::{self, MAX_LOADED, Requests, Sources};
+use hookgate_store::stored_objects::{self, Found, MAX_LOADED, Requests, Sources};
 use hookgate_store::tenant::{self, TenantKey};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::{ByObject, Event, Job};
+use super::{ByObject, Event, Job, Version};
 use crate::replay::ReplayError;
 
 /// Identifies an object for one subscription, whatever its order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ObjectId {
-    /// The lane that the object has with `order = "latest"`.
+    /// The record's lane, or else the lane that the object has with `order = "latest"`.
     pub(super) lane: LaneKey,
     pub(super) key: ObjectKey,
 }
 
 /// The object and the version of each event of a request. An event without an object has `None`.
-type Objects = Vec<Option<(ObjectId, Option<i64>)>>;
+type Objects = Vec<Option<(ObjectId, Version)>>;
 
 pub(super) struct ObjectReader<'a> {
     keys: &'a DataKeys,
@@ -76,11 +77,13 @@ impl<'a> ObjectReader<'a> {
             };
 
             // The job has the newest state that any of its events has.
-            let mut versions: HashMap<ObjectId, Option<i64>> = HashMap::new();
+            let mut versions: HashMap<ObjectId, Version> = HashMap::new();
             for event in job.elements.iter().flatten().chain([&job.event]) {
                 if let Some(Some((object, version))) = objects.get(event.unsigned_abs() as usize) {
-                    let highest = versions.entry(*object).or_default();
-                    *highest = (*highest).max(*version);
+                    let highest = versions.entry(*object).or_insert(*version);
+                    if version.number > highest.number {
+                        *highest = *version;
+                    }
                 }
             }
             for (object, version) in versions {
@@ -133,19 +136,36 @@ fn objects_of(
     let found = stored_objects::read(stored, request, &events, source, &subscription.routing);
 
     let mut objects = Objects::new();
-    for (event, (mut object, own)) in events.iter().zip(found) {
+    for (event, found) in events.iter().zip(found) {
+        let Found {
+            mut object,
+            record,
+            own,
+        } = found;
         if own.ordering_key.is_some() {
             object.key = WHOLE_LANE;
         }
         let object = object.with_event_version(source.comparable(&stored.provider, event.version));
 
-        let own_key = own.ordering_key.as_deref().map(storable_key);
-        let (lane, _) = lane(subscription.id, own_key.as_deref().or(event.key.as_deref()));
-        let id = ObjectId {
-            lane: tenant::lane(lane, tenant_key),
-            key: object.key,
+        let is_by_record = subscription.ordering == "object" && object.key != WHOLE_LANE;
+        let (lane, key, part, version) = match record.key.filter(|_| is_by_record) {
+            Some(key) => (
+                record_lane(subscription.id, key),
+                WHOLE_LANE,
+                record.part,
+                record.version,
+            ),
+            None => {
+                let own_key = own.ordering_key.as_deref().map(storable_key);
+                let (lane, _) = lane(subscription.id, own_key.as_deref().or(event.key.as_deref()));
+                (lane, object.key, WHOLE_LANE, object.version)
+            }
         };
-        objects.push((id.key != UNKNOWN).then_some((id, own.version.or(object.version))));
+
+        let lane = tenant::lane(lane, tenant_key);
+        let number = own.version.or(version);
+        objects
+            .push((key != UNKNOWN).then_some((ObjectId { lane, key }, Version { part, number })));
     }
     objects
 }

@@ -230,7 +230,8 @@ pub async fn queue(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result
                 job.lane.as_ref().map(|(lane, label)| (format!("\\x{}", hex::encode(lane)), label)).unzip();
             json!({
                 "n": n, "delivery": job.delivery, "event": job.event, "subscription": job.subscription, "run": run,
-                "object": job.object, "retention": job.retention, "version": job.version, "lane": lane, "label": label, "seq": seq,
+                "object": job.object, "stage": job.stage.map(crate::event_record::stage_name),
+                "retention": job.retention, "version": job.version, "lane": lane, "label": label, "seq": seq,
                 "elements": job.elements, "eager": job.is_latest, "received_at": place.map(|place| place.received_at),
                 "answered_at": place.map(|place| place.answered_at),
                 "is_unsure": place.map(|place| place.is_unsure && !job.by_object),
@@ -251,7 +252,7 @@ fn queue_sql() -> String {
         select w.*, row_number() over (partition by w.lane order by w.n desc) as from_end
           from jsonb_to_recordset($1) as w(n int, delivery uuid, event int, subscription int, run int, retention text,
                                            version bigint, lane bytea, label text, seq bigint, elements int[], tenant_key bigint,
-                                           came_at timestamptz, object bigint,
+                                           came_at timestamptz, object bigint, stage text,
                                            eager bool, received_at timestamptz, answered_at timestamptz, is_unsure bool)
          where not exists (select from hookgate.jobs j
                             where (j.delivery, j.event, j.subscription, j.run) = (w.delivery, w.event, w.subscription, w.run))
@@ -270,14 +271,16 @@ fn queue_sql() -> String {
         returning lane, next_seq, done_seq, version, lacks_version
     )
     insert into hookgate.jobs
-           (delivery, event, subscription, run, retention, class, lane, seq, object, version, elements, tenant_key, out_of_order,
+           (delivery, event, subscription, run, retention, class, lane, seq, object, stage, version, elements, tenant_key, out_of_order,
             due, waits_since, quiet_ms, ambiguous, attempt)
     select j.delivery, j.event, j.subscription, j.run, j.retention, 2, j.lane,
            coalesce(j.seq, case when j.lane is not null then {seq} end),
-           j.object, j.version, j.elements, j.tenant_key,
+           j.object, j.stage, j.version, j.elements, j.tenant_key,
            -- With `latest` ordering, an unhandled job is compared with its object's version when it is claimed.
            not (j.eager and earlier.attempts is not null)
-           and coalesce(l.done_seq > j.seq, j.lane is not null and {out_of_order})
+           and coalesce(case when j.object < 0 and j.seq is not null
+                             then hookgate.is_outdated_part(j.lane, j.object, j.subscription, j.version, j.seq) end,
+                        l.done_seq > j.seq, j.lane is not null and {out_of_order})
            -- A lane that does not know the event's earlier run, as after a change of `order`, knows no newer one either.
            or j.run > 0
               and (select bool_or(j.lane is not null and a.seq is null or j.eager and a.out_of_order

@@ -153,6 +153,13 @@ fn write_transition<M: SerializeMap>(
         }
         Transition::Halt => write_failure(row, Duration::ZERO),
         Transition::Snooze { wait } => row.serialize_entry("snooze", &milliseconds(wait)),
+        Transition::SnoozeInOrder { wait } => {
+            row.serialize_entry("snooze", &milliseconds(wait))?;
+            row.serialize_entry("keeps_order", &true)?;
+            row.serialize_entry("wait", &milliseconds(wait))?;
+            // The creation of the job's record ends the wait.
+            row.serialize_entry("earliest_retry", &0.0)
+        }
         Transition::Defer { wait, starts_timer } => {
             row.serialize_entry("wait", &milliseconds(wait))?;
             row.serialize_entry("starts_timer", &starts_timer)

@@ -1,7 +1,8 @@
 //! Keeps the order of failed jobs that [let later jobs pass](crate::job::Transition::RetryAside).
 //!
 //! A later job overtakes such a job only straight after that job has failed once more. So if the application is fixed
-//! while several of a lane's events wait, they still run in order. A job that has been overtaken follows its backoff.
+//! while several of a lane's events wait, they still run in order. A job that has been overtaken follows its backoff if its
+//! handler has `block_for`, and is otherwise dead.
 
 use std::time::Duration;
 
@@ -18,8 +19,49 @@ pub struct Passing {
     pub lane: LaneKey,
     /// An attempt before this time is too old to let a later job pass.
     pub tried_since: Option<DateTime<Utc>>,
-    /// How long a later job waits for a retry whose time the user has set.
-    pub max_wait: Duration,
+    /// The handler's `block_for`, which is also how long a later job waits for a retry whose time the user has set.
+    pub block_for: Option<Duration>,
+}
+
+/// Marks the failed jobs of these lanes as dead if a later job has passed them. They would otherwise run last, although
+/// they are older. With `block_for`, the user has accepted that. The caller has locked the lanes.
+pub async fn end_overtaken_jobs(conn: &mut PgConnection, lanes: &[Passing]) -> sqlx::Result<()> {
+    let without_limit = lanes.iter().filter(|it| it.block_for.is_none());
+    let lanes: Vec<LaneKey> = without_limit.map(|it| it.lane).collect();
+    if lanes.is_empty() {
+        return Ok(());
+    }
+    let query = "\
+         with overtaken as (
+             delete from hookgate.jobs
+              where ctid = any(array(
+                    select j.ctid
+                      from unnest($1::bytea[]) as c(lane)
+                     cross join lateral (
+                           select ctid from hookgate.jobs
+                            where lane = c.lane and lets_others_pass and state in ('ready', 'waiting')
+                              and seq < greatest((select done_seq from hookgate.lanes where lane = c.lane),
+                                                 (select max(seq) from hookgate.object_marks where lane = c.lane))
+                           offset 0) j))
+             returning *
+         ), dead as (
+             insert into hookgate.dead
+                    (delivery, event, subscription, run, retention, lane, lane_label, seq, version, attempt, reason, error,
+                     elements, object)
+             select delivery, event, subscription, run, retention, lane,
+                    (select label from hookgate.lanes l where l.lane = j.lane), seq, version, attempt, 'overtaken',
+                    (select a.error from hookgate.attempts a
+                      where (a.delivery, a.event, a.subscription, a.run, a.retention)
+                            = (j.delivery, j.event, j.subscription, j.run, j.retention)
+                      order by a.attempt desc limit 1),
+                    elements, object
+               from overtaken j
+         )
+         update hookgate.lanes l
+            set pending = l.pending - (select count(*) from overtaken j where j.lane = l.lane),
+                snoozed = greatest(0, l.snoozed - (select count(snoozed_until) from overtaken j where j.lane = l.lane))
+          where l.lane = any(array(select lane from overtaken))";
+    sql!(query, lanes.as_slice()).run(conn).await
 }
 
 /// Lets the failed jobs block their lanes for one more attempt, if a later job is due and their last one is too old. The
@@ -52,7 +94,7 @@ pub async fn retry_before_later_jobs(
     sql!(query)
         .bind_column(lanes, |it| it.lane)
         .bind_column(lanes, |it| it.tried_since)
-        .bind_column(lanes, |it| it.max_wait.as_secs_f64())
+        .bind_column(lanes, |it| it.block_for.unwrap_or_default().as_secs_f64())
         .bind_value(MAX_PASSED_JOBS)
         .run(conn)
         .await

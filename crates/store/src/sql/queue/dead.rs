@@ -50,7 +50,7 @@ pub fn describe_exit(exit: ExitStatus) -> String {
 /// SQL condition: a redelivery requeues the dead job in the row `x`. A sender knows nothing of why it is dead.
 pub fn sender_requeues(x: &str) -> String {
     format!(
-        "({x}.reason <> 'cancelled' and {x}.dismissed_at is null and not {})",
+        "({x}.reason not in ('cancelled', 'overtaken') and {x}.dismissed_at is null and not {})",
         is_uncertain(x)
     )
 }
@@ -78,7 +78,7 @@ impl Redriven {
 /// The origin of a request to run dead jobs again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Requester {
-    /// The provider sent the event again. A redelivery does not requeue cancelled, dismissed or uncertain jobs.
+    /// The provider sent the event again. A redelivery does not requeue cancelled, overtaken, dismissed or uncertain jobs.
     Sender,
     Operator {
         /// If this is a bulk replay: when it was counted. Jobs that died later stay dead. The others get the replay class,
@@ -160,7 +160,9 @@ pub async fn redrive(
                 -- The job is out of order if its lane has already finished a later job. This does not apply to `latest`
                 -- ordering, which chooses jobs by version instead of `seq`.
                 s.ordering <> 'latest' and t.lane is not null
-                and (coalesce(l.done_seq > t.seq, false)
+                and (coalesce(case when t.object < 0
+                                   then hookgate.is_outdated_part(t.lane, t.object, t.subscription, t.version, t.seq) end,
+                              l.done_seq > t.seq, false)
                      -- The lane may have been purged after that later job, so an earlier attempt's mark counts too.
                      -- A scalar subquery makes one index lookup per row, and is never planned as a join.
                      or (select true from hookgate.attempts a

@@ -175,7 +175,10 @@ pub async fn heads(
                        l.pending > 1 as shares_lane,
                        j.due <= clock_timestamp() and j.state <> 'held' and hookgate.is_paused(j.tenant_key) is not true as is_due,
                        -- Starting a job sets this too, but the messages of a batch are made before its jobs start.
-                       (j.out_of_order or l.done_seq > j.seq or l.version > j.version) is true as out_of_order,
+                       (j.out_of_order or coalesce(
+                           case when j.object < 0
+                                then hookgate.is_outdated_part(j.lane, j.object, j.subscription, j.version, j.seq) end,
+                           l.done_seq > j.seq or l.version > j.version)) is true as out_of_order,
                        (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms
                   from hookgate.jobs j
                  where j.lane = c.lane and (j.snoozed_until is null or j.snoozed_until <= clock_timestamp())

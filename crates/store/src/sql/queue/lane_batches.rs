@@ -46,7 +46,10 @@ pub async fn start(
                 attempt = j.attempt + (j.ctid <> h.job_at)::int,
                 started_at = case when j.ctid = h.job_at then j.started_at else clock_timestamp() end,
                 -- As in `started_jobs` of `job_updates.sql`.
-                out_of_order = j.out_of_order or h.done_seq > j.seq or coalesce(h.version > j.version, false)
+                out_of_order = j.out_of_order or coalesce(
+                    case when j.object < 0
+                         then hookgate.is_outdated_part(j.lane, j.object, j.subscription, j.version, j.seq) end,
+                    h.done_seq > j.seq or h.version > j.version, false)
            from head h
           where j.ctid = any(array(select job_at from head union all select job_at from behind where goes))";
     sql!(query)
@@ -83,8 +86,11 @@ pub async fn leave(
     die: bool,
 ) -> sqlx::Result<()> {
     let query = "\
-         with leaving as materialized (
-             select j.*
+         with route as materialized (
+             select ordering = 'object' as by_record, routing ? 'quiet_ms' as is_debounced
+               from hookgate.routes where id = ($3::int[])[1]
+         ), leaving as materialized (
+             select j.*, (j.object < 0 and (select by_record from route)) is true as is_part
                from unnest($1::uuid[], $2::int[], $3::int[], $4::int[]) as k(delivery, event, subscription, run)
               cross join lateral (
                     select j.ctid as job_at, j.delivery, j.subscription, j.seq, j.object, j.version from hookgate.jobs j
@@ -93,17 +99,16 @@ pub async fn leave(
          ), marked as materialized (
              select hookgate.raise_mark($5, object, subscription, version, seq, delivery, null)
                from leaving
-              where not $6 and object < 0 and version is not null
-                and (select routing ? 'quiet_ms' from hookgate.routes where id = ($3::int[])[1])
+              where not $6 and (is_part or object < 0 and version is not null and (select is_debounced from route))
          ), remembered as (
              update hookgate.jobs set home = lane where $6 and ctid = any(array(select job_at from leaving))
          )
          update hookgate.lanes
             set pending = pending - (select count(*) from leaving),
-                done_seq = greatest(done_seq, (select max(seq) from leaving)),
-                version = case when not $6 and (select ordering = 'object' or routing ? 'quiet_ms'
-                                                  from hookgate.routes where id = subscription)
-                               then greatest(version, (select max(version) from leaving)) else version end
+                done_seq = greatest(done_seq, (select max(seq) from leaving where not is_part)),
+                version = case when not $6 and (select by_record or is_debounced from route)
+                               then greatest(version, (select max(version) from leaving where not is_part))
+                               else version end
           where lane = $5 and (select count(*) from marked) >= 0";
     sql!(query)
         .bind_jobs(jobs)

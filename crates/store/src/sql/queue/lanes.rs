@@ -34,6 +34,12 @@ pub struct ClaimedLane {
     pub has_unread_objects: bool,
     pub is_debounced: bool,
     pub has_snoozed_jobs: bool,
+    /// Whether the handler has the default order, so that the lane is a record's.
+    pub by_record: bool,
+    /// Whether its first job has failed and lets later jobs pass.
+    pub has_passed_job: bool,
+    /// Whether it has several jobs, of which one creates its record.
+    pub has_creation: bool,
     pub tenant_key: Option<crate::tenant::TenantKey>,
     /// When the source's `tenant_from` last changed, as a sequence number. It is 0 if the option has never changed, and
     /// `None` if the source has never had it.

@@ -7,14 +7,13 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::jobs::Job;
 use crate::sql::sql;
 
 /// How many event types are remembered for a handler. A sender could put anything into the type.
 const MAX_ACCEPTED_TYPES: i64 = 1_000;
 
 /// SQL for the type of the event `e`, which has the columns `delivery` and `event`. It is empty if the event has none.
-const EVENT_TYPE: &str = "
+pub const EVENT_TYPE: &str = "
     (select coalesce(case when d.batch is null then d.event_type else d.batch -> e.event ->> 'type' end, '')
        from hookgate.deliveries d where d.id = e.delivery limit 1)";
 
@@ -84,17 +83,17 @@ pub async fn record(conn: &mut PgConnection, streaks: &[(String, Streak)]) -> sq
         .await
 }
 
-/// Whether an event of this job's type has ever succeeded in the handler.
+/// Whether an event of this one's type has ever succeeded in the handler.
 pub async fn has_accepted_type(
     conn: &mut PgConnection,
     handler: &str,
-    job: &Job,
+    (delivery, event): (Uuid, i32),
 ) -> sqlx::Result<bool> {
     let query = format!(
         "select exists (select from hookgate.streaks s, (values ($2::uuid, $3::int)) as e (delivery, event)
                          where s.handler = $1 and {EVENT_TYPE} = any(s.accepted_types))"
     );
-    sql!(AssertSqlSafe(query), handler, job.delivery, job.event)
+    sql!(AssertSqlSafe(query), handler, delivery, event)
         .value(conn)
         .await
 }

@@ -4,10 +4,10 @@
 use std::sync::OnceLock;
 
 use chrono::{DateTime, Utc};
-use hookgate_providers::Object;
+use hookgate_providers::{Object, Stage};
 use uuid::Uuid;
 
-use crate::object::ObjectKey;
+use crate::object::{ObjectKey, WHOLE_LANE};
 use crate::sql::LaneKey;
 use crate::sql::claim::Queue;
 use crate::sql::config::sources::EndpointRowIds;
@@ -116,9 +116,16 @@ pub struct NewJob {
     pub is_latest: bool,
     /// Set with `order = "object"`. Such a lane is not purged while it is idle, so it always shows whether a newer job has run.
     pub by_object: bool,
+    /// Set if the event creates or deletes the record that the lane belongs to.
+    pub stage: Option<Stage>,
 }
 
 impl NewJob {
+    /// Whether the event describes a part of its lane's record, which has a watermark of its own.
+    pub fn is_part(&self) -> bool {
+        self.by_object && self.object.is_some_and(|object| object != WHOLE_LANE)
+    }
+
     /// The job during its first attempt, without the `seq` and `due` that the database gives it.
     pub fn first_attempt(&self) -> Job {
         Job {

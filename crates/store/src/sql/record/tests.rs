@@ -14,7 +14,7 @@ async fn one_plan_serves_all_batches_and_does_not_compare_every_event_with_every
         } else {
             ", null, null"
         };
-        let execute = format!("execute recording(-1{}{offered});", ", '{null}'".repeat(45));
+        let execute = format!("execute recording(-1{}{offered});", ", '{null}'".repeat(46));
         let sections = Sections {
             checks_repeats: true,
             has_endpoints: false,
@@ -24,6 +24,7 @@ async fn one_plan_serves_all_batches_and_does_not_compare_every_event_with_every
             has_tenants: false,
             has_offer: offer,
             has_latest: offer && lanes,
+            has_parts: offer && lanes,
         };
         let script = format!(
             "set enable_seqscan = off; set jit = off; prepare recording as {}; {} explain {execute} deallocate recording",
@@ -66,6 +67,7 @@ async fn every_combination_of_sections_runs() {
             has_tenants: bits & 32 != 0,
             has_offer: bits & 64 != 0,
             has_latest: bits & 128 != 0,
+            has_parts: bits & 128 != 0,
         };
         let statement = record_statement(generation, &NewRows::default(), None, sections);
         let row = statement.row(&mut conn).await.unwrap();
