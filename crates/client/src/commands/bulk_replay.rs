@@ -10,7 +10,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use hookgate_base::counted;
 use hookgate_operations::bulk::{BulkOperation, BulkState, Control};
 use hookgate_operations::bulk_replay::api::{
-    BulkReplay, BulkReplayRequest, OutcomeCounts, ReplayPlan,
+    BulkReplay, BulkReplayRequest, LaterEvents, OutcomeCounts, ReplayPlan,
 };
 use hookgate_operations::deliveries::api::{DeliveryState, DeliverySummary};
 use hookgate_operations::filter::DeliveryFilter;
@@ -246,6 +246,7 @@ async fn start_and_wait(
     request: &BulkReplayRequest,
     retrying_hint: Option<String>,
 ) -> Result<Exit, Failure> {
+    let later_events = unseen_later_events(client, request).await;
     let replay = client.post::<BulkReplay>(BulkReplay::PATH, request).await?;
     screen.line(format!(
         "Replay {} continues in the gateway if this command exits.",
@@ -262,6 +263,9 @@ async fn start_and_wait(
     .await?;
 
     screen.line(messages::result_summary(request, &replay, plan.as_deref()));
+    if let Some(later) = later_events.filter(|later| later.objects > 0) {
+        screen.line(messages::old_state_warning(replay.id, &later));
+    }
     // The replay has run, so the command must not fail if its outcome can't be counted.
     let outcome = wait_for_outcome(client, replay.id).await;
     match &outcome {
@@ -296,6 +300,18 @@ async fn plan_of_skipped_jobs(
         return None;
     }
 
+    plan_for(client, request).await
+}
+
+/// Counts the later events that the replay leaves out. A user who confirms a plan has seen them there.
+async fn unseen_later_events(client: &Client, request: &BulkReplayRequest) -> Option<LaterEvents> {
+    if request.confirmation.is_some() || request.run_later_events {
+        return None;
+    }
+    Some(plan_for(client, request).await?.later_events.clone())
+}
+
+async fn plan_for(client: &Client, request: &BulkReplayRequest) -> Option<ApiResponse<ReplayPlan>> {
     let plan_request = BulkReplayRequest {
         plan: true,
         confirmation: None,

@@ -134,6 +134,11 @@ impl Run for Args {
                 ));
             }
             if items.iter().any(|item| item.state == "dead") {
+                screen.line(format!(
+                    "A dead job may overwrite the work of later events. `{} --run-later-events --plan` shows how to \
+                     run them all in order.",
+                    replay_command(&search, &[])
+                ));
                 screen.line("If a dead job needs no replay, dismiss it: `hookgate jobs dismiss --delivery ID --yes`.");
             }
             let mut attempts = found.iter().flat_map(|delivery| &delivery.attempts);

@@ -130,6 +130,16 @@ fn renamed_note(plan: &ReplayPlan) -> &'static str {
     }
 }
 
+/// Warns that a replay which has run without its later events may have left objects in an old state.
+pub(super) fn old_state_warning(replay: i64, later: &LaterEvents) -> String {
+    format!(
+        "This may leave {} in an old state, because the handler had already processed {}. To run them all in order, \
+         start with `hookgate replay --replay {replay} --force --run-later-events --plan`.",
+        counted(later.objects, "object", "objects"),
+        counted(later.events, "later event", "later events")
+    )
+}
+
 /// Says what happens to the objects whose later events have already run.
 fn later_events_note(request: &BulkReplayRequest, later: &LaterEvents) -> String {
     let mut note = String::new();
