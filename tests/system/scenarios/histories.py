@@ -1,4 +1,4 @@
-"""Random but realistic histories of objects at Stripe, GitHub and Shopify, and the webhooks that report them."""
+"""Random but realistic histories of records at six providers, and the webhooks that report them."""
 
 import base64
 import hmac
@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 SAMPLES = Path(__file__).resolve().parents[3] / "providers/src/samples"
-PROVIDERS = ("stripe", "github", "shopify")
 
 State = dict[str, Any]
 
@@ -32,14 +31,22 @@ class Webhook:
 
     def signed_headers(self, secret: str) -> dict[str, str]:
         key = secret.encode()
+        now = int(time.time())
         if self.provider == "stripe":
-            now = int(time.time())
             digest = hmac.digest(key, f"{now}.".encode() + self.body, "sha256")
             signature = {"stripe-signature": f"t={now},v1={digest.hex()}"}
         elif self.provider == "github":
             signature = {"x-hub-signature-256": f"sha256={hmac.digest(key, self.body, 'sha256').hex()}"}
-        else:
+        elif self.provider == "shopify":
             signature = {"x-shopify-hmac-sha256": base64.b64encode(hmac.digest(key, self.body, "sha256")).decode()}
+        elif self.provider == "standard-webhooks":
+            key = base64.b64decode(secret.removeprefix("whsec_"))
+            digest = base64.b64encode(hmac.digest(key, f"{self.id}.{now}.".encode() + self.body, "sha256"))
+            signature = {"webhook-timestamp": str(now), "webhook-signature": f"v1,{digest.decode()}"}
+        elif self.provider == "supabase":
+            signature = {"x-webhook-secret": secret}
+        else:
+            signature = {"x-telegram-bot-api-secret-token": secret}
         return {"content-type": "application/json", **self.headers, **signature}
 
 
@@ -47,7 +54,7 @@ History = Iterator[Webhook]
 
 
 class Account:
-    """What the three providers have in common: a clock, ids, and the sample payloads that objects start from."""
+    """What the providers have in common: a clock, ids, and the sample payloads that objects start from."""
 
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng
@@ -70,6 +77,7 @@ class Account:
         text = (SAMPLES / f"{name}.json").read_text()
         values = {
             "object": object_id,
+            "number": 0,
             "now": int(self.now),
             "now_rfc3339": self.timestamp(),
             "now_zoneless": self.timestamp().removesuffix("Z"),
@@ -243,9 +251,103 @@ class Shopify(Account):
         yield self.webhook("customers/data_request", self.new_uuid(), payload)
 
 
+class StandardWebhooks(Account):
+    def histories(self) -> list[History]:
+        return [self.order(), self.user()]
+
+    def event(self, event_type: str, state: State, **changes: Any) -> Webhook:
+        self.advance_clock()
+        state.update(changes)
+        event_id = f"msg_{self.new_number()}"
+        body = json.dumps({"id": event_id, "type": event_type, "timestamp": self.timestamp(), "data": state}).encode()
+        kind, action = event_type.split(".")
+        remaining = None if action == "deleted" else dict(state)
+        headers = {"webhook-id": event_id}
+        return Webhook("standard-webhooks", event_id, event_type, headers, body, (kind, state["id"]), remaining)
+
+    def order(self) -> History:
+        state = self.sample("standard_webhooks_order_completed", f"ord_{self.new_number()}")["data"]
+        yield self.event("order.created", state, status="pending")
+        yield self.event("order.completed", state, status="paid")
+        yield self.event("order.refunded", state, status="refunded")
+
+    def user(self) -> History:
+        state = {"id": f"usr_{self.new_number()}", "email": "ada@example.com"}
+        yield self.event("user.created", state)
+        for _ in range(self.rng.randint(2, 3)):
+            yield self.event("user.updated", state, email=f"ada+{self.new_number()}@example.com")
+        if self.rng.random() < 0.8:
+            yield self.event("user.deleted", state)
+
+
+class Supabase(Account):
+    """Database webhooks, which have neither an id nor a version: https://supabase.com/docs/guides/database/webhooks."""
+
+    def histories(self) -> list[History]:
+        return [self.row("carts"), self.row("drafts")]
+
+    def row(self, table: str) -> History:
+        row_id = self.new_number()
+        row = None
+        for revision, operation in enumerate(["INSERT", *["UPDATE"] * self.rng.randint(2, 3), "DELETE"]):
+            old_row, row = row, None if operation == "DELETE" else {"id": row_id, "revision": revision}
+            change = {"type": operation, "table": table, "schema": "public", "record": row, "old_record": old_row}
+            # Only its body identifies a webhook.
+            body = json.dumps(change)
+            yield Webhook("supabase", body, operation, {}, body.encode(), (table, row_id), row)
+
+
+class Telegram(Account):
+    """A bot's chats. The state of a chat is the message that was last written or edited."""
+
+    def __init__(self, rng: random.Random) -> None:
+        super().__init__(rng)
+        self.update_id = self.new_number()
+
+    def histories(self) -> list[History]:
+        return [self.chat(), self.chat()]
+
+    def update(self, update_type: str, message: State) -> Webhook:
+        self.advance_clock()
+        self.update_id += 1
+        message["text"] = f"Order {self.new_number()}, please"
+        message["date" if update_type == "message" else "edit_date"] = int(self.now)
+        body = json.dumps({"update_id": self.update_id, update_type: message}).encode()
+        chat = ("chat", message["chat"]["id"])
+        return Webhook("telegram", str(self.update_id), update_type, {}, body, chat, dict(message))
+
+    def chat(self) -> History:
+        sample = self.sample("telegram_message", self.new_number())["message"]
+        for message_id in (1, 2):
+            message = sample | {"message_id": message_id}
+            yield self.update("message", message)
+            yield self.update("edited_message", message)
+        yield self.update("message", sample | {"message_id": 3})
+
+
+ACCOUNTS = {
+    "stripe": Stripe,
+    "github": GitHub,
+    "shopify": Shopify,
+    "standard-webhooks": StandardWebhooks,
+    "supabase": Supabase,
+    "telegram": Telegram,
+}
+
+
+def short_histories(rng: random.Random) -> list[tuple[Webhook, Webhook, Webhook]]:
+    """One record of each provider: its creation, an update, and its last event, whose type is not the update's."""
+    chosen = []
+    for account in ACCOUNTS.values():
+        candidates = map(list, account(rng).histories())
+        history = next(history for history in candidates if history[1].type != history[-1].type)
+        chosen.append((history[0], history[1], history[-1]))
+    return chosen
+
+
 def webhooks(rng: random.Random) -> list[Webhook]:
     """Interleaves the histories of an account at each provider. Each object's events stay in order."""
-    unfinished = [history for account in (Stripe, GitHub, Shopify) for history in account(rng).histories()]
+    unfinished = [history for account in ACCOUNTS.values() for history in account(rng).histories()]
     interleaved = []
     while unfinished:
         history = rng.choice(unfinished)

@@ -1,17 +1,27 @@
 """An application that stores each event's object as it comes. It checks no version, flag or idempotency key."""
 
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 from urllib.parse import unquote
 
 from harness import Receiver, Request, Response
+from histories import State
 
 # The field that has the object, by the name of GitHub's event.
 GITHUB_FIELDS = {"issues": "issue", "issue_comment": "comment", "pull_request": "pull_request", "label": "label"}
 # Stripe keeps a cancelled subscription, so `customer.subscription.deleted` is an update.
-DELETIONS = {"customer.deleted", "issues.deleted", "issue_comment.deleted", "label.deleted", "products/delete"}
+DELETIONS = {
+    "customer.deleted",
+    "issues.deleted",
+    "issue_comment.deleted",
+    "label.deleted",
+    "products/delete",
+    "user.deleted",
+    "DELETE",
+}
 
 
 class ResponseGate:
@@ -45,9 +55,12 @@ class StoringApplication(Receiver):
         self.rows: dict[tuple[str, Any], Any] = {}
         # The ids of the stored events, in the order in which they were stored.
         self.stored: list[str] = []
+        # Only the test reads this. A flagged event is stored like any other.
         self.flagged: set[str] = set()
-        self.broken_type: str | None = None
-        self.bug_failures = 0
+        self.broken_types: set[str] = set()
+        self.failed_types: set[str] = set()
+        # By event id, how many seconds the first request takes before it writes.
+        self.delays: dict[str, float] = {}
 
     @contextmanager
     def deploying(self, proxy_status: int | None) -> Iterator[None]:
@@ -66,31 +79,42 @@ class StoringApplication(Receiver):
             return Response(status)
 
         event_type = unquote(received.headers["hookgate-event"])
+        event_id, kind, state = read_event(event_type, received)
         with self.lock:
-            if event_type == self.broken_type:
-                self.bug_failures += 1
+            if event_type in self.broken_types:
+                self.failed_types.add(event_type)
                 return Response(500, b'{"error": "KeyError"}')
-            self.store(event_type, received)
+            delay = self.delays.pop(event_id, 0)
+
+        time.sleep(delay)
+        with self.lock:
+            self.store(event_type, kind, state)
+            self.stored.append(event_id)
+            if "hookgate-out-of-order" in received.headers:
+                self.flagged.add(event_id)
         self.gate.wait()
         return Response(200, b"{}")
 
-    def store(self, event_type: str, received: Request) -> None:
-        headers, payload = received.headers, received.json()
-        if "x-github-event" in headers:
-            kind = GITHUB_FIELDS[headers["x-github-event"]]
-            event_id, state = headers["x-github-delivery"], payload[kind]
-        elif "x-shopify-topic" in headers:
-            kind = event_type.split("/")[0]
-            event_id, state = headers["x-shopify-webhook-id"], payload
-        else:
-            kind = payload["data"]["object"]["object"]
-            event_id, state = payload["id"], payload["data"]["object"]
-
+    def store(self, event_type: str, kind: str, state: State) -> None:
+        row_id = state["chat"]["id"] if kind == "chat" else state.get("id")
         if event_type in DELETIONS:
-            self.rows.pop((kind, state["id"]), None)
-        elif "id" in state:
-            self.rows[kind, state["id"]] = state
+            self.rows.pop((kind, row_id), None)
+        elif row_id:
+            self.rows[kind, row_id] = state
 
-        self.stored.append(event_id)
-        if "hookgate-out-of-order" in headers:
-            self.flagged.add(event_id)
+
+def read_event(event_type: str, received: Request) -> tuple[str, str, State]:
+    """Returns the event's id, and the kind and state of its object."""
+    headers, payload = received.headers, received.json()
+    if "/github" in received.path:
+        kind = GITHUB_FIELDS[headers["x-github-event"]]
+        return headers["x-github-delivery"], kind, payload[kind]
+    if "/shopify" in received.path:
+        return headers["x-shopify-webhook-id"], event_type.split("/")[0], payload
+    if "/supabase" in received.path:
+        return received.body.decode(), payload["table"], payload["record"] or payload["old_record"]
+    if "/telegram" in received.path:
+        return str(payload["update_id"]), "chat", payload[event_type]
+    if "/standard-webhooks" in received.path:
+        return payload["id"], event_type.split(".")[0], payload["data"]
+    return payload["id"], payload["data"]["object"]["object"], payload["data"]["object"]
