@@ -133,12 +133,17 @@ impl Run for Args {
                     replay_command(&search, &[])
                 ));
             }
-            if items.iter().any(|item| item.state == "dead") {
+            if items
+                .iter()
+                .any(|item| item.state == "dead" && !item.erased && item.stopped.is_none())
+            {
                 screen.line(format!(
                     "A dead job may overwrite the work of later events. `{} --run-later-events --plan` shows how to \
                      run them all in order.",
                     replay_command(&search, &[])
                 ));
+            }
+            if items.iter().any(|item| item.state == "dead") {
                 screen.line("If a dead job needs no replay, dismiss it: `hookgate jobs dismiss --delivery ID --yes`.");
             }
             let mut attempts = found.iter().flat_map(|delivery| &delivery.attempts);
