@@ -121,6 +121,17 @@ pub(super) async fn load(
 
     let mut heads = load_in_order(tx, &runnable, job_limit).await?;
 
+    // Only one new job passes in each claim, so that the next claim sees whether it has succeeded.
+    let with_passed_head = keys_where(&runnable, |lane| lane.has_passed_job);
+    for lane in passing.iter().filter(|lane| lane.block_for.is_none()) {
+        if with_passed_head.contains(&lane.lane)
+            && let Some(Heads { jobs, .. }) = heads.get_mut(&lane.lane)
+            && let Some(first_new) = jobs.iter().position(|job| job.failures == 0)
+        {
+            jobs.truncate(first_new + 1);
+        }
+    }
+
     // A lane without a due job may still be waiting for a `debounce` that its handler no longer has.
     let without_due_job = keys_where(&runnable, |lane| {
         !lane.is_debounced

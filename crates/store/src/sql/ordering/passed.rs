@@ -38,18 +38,17 @@ pub async fn end_overtaken_jobs(conn: &mut PgConnection, lanes: &[Passing]) -> s
                     select j.ctid
                       from unnest($1::bytea[]) as c(lane)
                      cross join lateral (
-                           select ctid from hookgate.jobs j
+                           select ctid from hookgate.jobs
                             where lane = c.lane and lets_others_pass and state in ('ready', 'waiting')
                               and seq < greatest(
                                   (select max(seq) from hookgate.object_marks where lane = c.lane),
                                   (select done_seq from hookgate.lanes l
                                     where lane = c.lane
-                                      -- The second event of a pair is skipped, and relies on the first one to run.
-                                      and (l.version = j.version
-                                           and (select outcome = 'skipped' from hookgate.attempts a
-                                                 where (a.delivery, a.subscription, a.seq)
-                                                       = (l.mark_delivery, l.subscription, l.mark_seq)
-                                                 order by a.attempt desc limit 1)) is not true))
+                                      -- A skipped event has written nothing, and may rely on this one to run.
+                                      and (select outcome from hookgate.attempts a
+                                            where (a.delivery, a.subscription, a.seq)
+                                                  = (l.mark_delivery, l.subscription, l.mark_seq)
+                                            order by a.attempt desc limit 1) is distinct from 'skipped'))
                            offset 0) j))
              returning *
          ), dead as (
