@@ -5,7 +5,6 @@ what the providers sent. The seed fixes the events, the order of the mishaps, an
 """
 
 import argparse
-import json
 import random
 import re
 import shutil
@@ -24,11 +23,10 @@ from pathlib import Path
 import histories
 from default_order import DATABASE, SECRET, URL_KEY, ingest_path
 from harness import Deployment, Gateway, Receiver, Request, Response, report, request, wait_until
-from histories import Webhook
+from histories import PROVIDERS, Webhook
+from shopify_catch_up import APP_CREDENTIALS, Shop
 
 ROOT = Path(__file__).resolve().parents[3]
-PROVIDERS = ("stripe", "github", "shopify")
-SHOPIFY_TOKEN = "the-token-of-the-shop"
 RETRY_PERIODS = {"stripe": timedelta(days=3), "shopify": timedelta(hours=4), "github": timedelta(0)}
 DAYS_BETWEEN_MISHAPS = 55
 
@@ -98,24 +96,20 @@ class Application(Receiver):
         return Response(200, b"{}")
 
 
-class ShopifyApi(Receiver):
-    """The `orders` query of Shopify's Admin API. It throttles the first request, and returns one order per page."""
+class ShopifyApi(Shop):
+    """Has the orders of the ledger, and returns one per page."""
+
+    page_size = 1
 
     def __init__(self, ledger: list[Event], clock: Clock) -> None:
         super().__init__()
         self.ledger = ledger
         self.clock = clock
 
-    def respond(self, received: Request) -> Response:
-        if received.headers.get("x-shopify-access-token") != SHOPIFY_TOKEN:
-            return Response(401)
-        if not self.requests:
-            return Response(200, b'{"errors": [{"message": "Throttled", "extensions": {"code": "THROTTLED"}}]}')
-
-        variables = received.json()["variables"]
-        since = self.clock.from_database(re.fullmatch(r"updated_at:>='(.+Z)'", variables["search"])[1])
+    def orders_updated_since(self, timestamp: str) -> list[dict[str, str]]:
+        since = self.clock.from_database(timestamp)
         newest = {order_id(event): event for event in self.ledger if event.webhook.provider == "shopify"}
-        orders = [
+        return [
             {
                 "id": order_id(event),
                 "updatedAt": f"{event.sent_at - self.clock.skipped:%Y-%m-%dT%H:%M:%SZ}",
@@ -124,10 +118,6 @@ class ShopifyApi(Receiver):
             for event in newest.values()
             if event.sent_at >= since
         ]
-        start = int(variables["after"] or 0)
-        end = start + 1
-        page = {"nodes": orders[start:end], "pageInfo": {"hasNextPage": end < len(orders), "endCursor": str(end)}}
-        return Response(200, json.dumps({"data": {"orders": page}}).encode())
 
 
 def order_id(event: Event) -> str:
@@ -162,7 +152,7 @@ class Year:
         self.shopify = histories.Shopify(self.rng)
 
         env = {f"{name.upper()}_SECRET": SECRET for name in (*PROVIDERS, "app")} | {"SHOPIFY_URL_KEY": URL_KEY}
-        env |= {"SHOP_URL": ShopifyApi(self.ledger, self.clock).url, "SHOPIFY_TOKEN": SHOPIFY_TOKEN}
+        env |= {"SHOP_URL": ShopifyApi(self.ledger, self.clock).url} | APP_CREDENTIALS
         self.deployment = SingleHost(binary, extra_env=env)
         self.deployment.config = DATABASE + initial_config(binary) + shopify_recipe()
 
