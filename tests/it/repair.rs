@@ -2,6 +2,7 @@
 
 mod api_versions;
 mod backfill;
+mod by_default;
 mod chargebee;
 mod conformance;
 mod endpoints;

@@ -1,5 +1,6 @@
 //! `[source.NAME.repair]`: how hookgate reaches a provider's API, to get back the events that never arrived.
 
+mod by_default;
 mod endpoint;
 pub mod providers;
 

@@ -74,7 +74,8 @@ macro_rules! sections {
                     blank_secrets: reader.blank_secrets.clone(),
                     $($section: root.section(stringify!($section), reader)?,)*
                 };
-                Ok(read.with_aws_variables(reader.keyring.env).with_tool_defaults())
+                let read = read.with_aws_variables(reader.keyring.env).with_tool_defaults();
+                Ok(read.with_default_repair(reader.keyring.mode))
             }
         }
     };

@@ -146,7 +146,8 @@ declare! {
         #[option(options = hmac_options, apart = HMAC_EXAMPLE)]
         pub hmac: Option<toml::Table>,
         /// Reconciliation: recovers missed events through the provider's API. Each provider has its own credential
-        /// options, and setting those of another provider is an error.
+        /// options, and setting those of another provider is an error. A source with `api.token` may not need this
+        /// table: see `api.repair`.
         #[option(in_digest_if_set)]
         #[serde(serialize_with = "crate::declare::serialize")]
         pub repair: Option<Box<RepairSettings>>,
@@ -190,6 +191,9 @@ declare! {
         /// The verification keys derived from `secrets`, in the same order.
         #[serde(skip)]
         pub keys: Vec<Key>,
+        /// The reconciliation that follows from `api`, if `repair` is not set.
+        #[serde(skip)]
+        pub default_repair: Option<Box<RepairSettings>>,
     }
 }
 
@@ -295,6 +299,13 @@ impl SourceSettings {
             Some(key) => format!("/in/{}/{}", self.name, key.expose()),
             None => format!("/in/{}", self.name),
         }
+    }
+
+    /// Reconciliation looks for receipts under the provider's event ids. With other ids, every event would seem to be
+    /// missing.
+    pub(crate) fn has_provider_ids(&self) -> bool {
+        hookgate_providers::find(self.provider.name)
+            .is_some_and(|usual| usual.delivery_id == self.provider.delivery_id)
     }
 
     pub(super) fn read(
@@ -410,6 +421,7 @@ impl SourceSettings {
             version: overrides.version.map(listed),
             hmac,
             repair: table.get("repair", reader)?,
+            default_repair: None,
             api: table.get("api", reader)?,
             template: is_template,
             token_in: table.get("token_in", reader)?,

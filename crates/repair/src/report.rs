@@ -35,6 +35,9 @@ const REMARKABLE: usize = 5_000;
 #[derive(Debug, Clone, Default, Serialize, Deserialize, FromRow, JsonSchema)]
 pub struct Completeness {
     pub source: String,
+    /// Whether the source is reconciled by default, without a `repair` table.
+    #[serde(skip)]
+    pub is_default: bool,
     /// Every event that the provider lists up to this time has arrived, except for those that `gaps` reports as lost.
     /// This time never advances past an event in doubt. Null until the first comparison has ended.
     pub complete_up_to: Option<Stamp>,
@@ -174,7 +177,9 @@ pub async fn read(conn: &mut PgConnection, which: Which<'_>) -> sqlx::Result<Vec
                 least(r.compare_at, case when r.is_started then r.start_at end) as next_at,
                 case when {due} < now() then {due} end as due_since,
                 case when r.quiet_until > now() then r.quiet_until end as quiet_until,
-                r.failure, r.failing_since, r.failures, r.problems, now() as now,
+                r.failure, r.failing_since, r.failures, r.is_default, now() as now,
+                -- The webhooks may come through a relay, so one that was never found is not known to be missing.
+                case when r.is_default and r.compared_at is null then '[]' else r.problems end as problems,
                 {OWN_WEBHOOKS} as endpoints,
                 (select coalesce(jsonb_agg(g order by g.since, g.id), '[]') from hookgate.repair_gaps g
                   where g.source = r.source and g.dismissed_at is null) as gaps

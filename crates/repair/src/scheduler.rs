@@ -73,7 +73,7 @@ fn received(settings: &Settings) -> impl Iterator<Item = &SourceSettings> {
 }
 
 fn repair_of(source: &SourceSettings) -> Option<&RepairSettings> {
-    source.repair.as_deref().filter(|_| source.enabled)
+    source.reconciliation().filter(|_| source.enabled)
 }
 
 /// Turns repair on and off as `settings` say, and asks for a comparison of each source that has it. A reload passes the
@@ -88,7 +88,7 @@ pub async fn enrol(
         let name = source.name.as_str();
         if reload.is_none_or(|(_, changed)| changed.contains(name)) {
             if repair_of(source).is_some() {
-                on.push(name)
+                on.push((name, source.default_repair.is_some()))
             } else {
                 off.push(name)
             }
@@ -107,7 +107,7 @@ pub async fn enrol(
     if !on.is_empty() {
         sources::enrol(conn, &on, reload.is_some()).await?;
     }
-    let repaired = received(settings).filter(|source| source.repair.is_some());
+    let repaired = received(settings).filter(|source| source.reconciliation().is_some());
     let states: Vec<_> = repaired
         .map(|source| (source.name.as_str(), source.enabled))
         .collect();

@@ -50,6 +50,11 @@ impl Target {
         }
     }
 
+    /// Whether the source is reconciled without a `repair` table.
+    pub(crate) fn is_default(&self) -> bool {
+        self.source.default_repair.is_some()
+    }
+
     /// Whether the options outside the source that repair depends on are still the same.
     pub(crate) fn agrees_with(&self, settings: &Settings) -> bool {
         let keys = |of: &Settings| of.secrets.secret_values();

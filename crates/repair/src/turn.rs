@@ -226,7 +226,7 @@ impl<'a> Turn<'a> {
                 }
                 sources::fail(&mut tx, claim, &error, wait, quiet).await?;
                 let retry_in_seconds = wait.max(quiet.unwrap_or_default()).as_secs();
-                if watch.is_none() || failures == 0 {
+                if failures == 0 || watch.is_none() && !self.target.is_default() {
                     tracing::warn!(source, error, retry_in_seconds, "repair.failed");
                 }
             }

@@ -180,7 +180,7 @@ fn with_source(
     let api = format!("{{ token = {{ env = \"{api_key}\" }} }}");
     variables.push(Variable {
         name: api_key,
-        description: "a Stripe API key that can read customers, subscriptions and invoices",
+        description: "a Stripe API key that can read customers, subscriptions, invoices, events and webhook endpoints",
     });
     edit::with_option(&text, source, "api", &api).ok_or_else(|| {
         Failure::no(format!("hookgate can't edit [source.{source}]"))

@@ -29,7 +29,8 @@ table = "stripe_objects"
 mode = "state"
 objects = {objects}
 """
-API_ACCESS = 'api = {{ token = {{ env = "STRIPE_API_KEY" }}, url = "http://{api}", rate = "100000/s" }}'
+# The tests that use this count or time the requests for objects, so it has no reconciliation.
+API_ACCESS = 'api = {{ token = {{ env = "STRIPE_API_KEY" }}, url = "http://{api}", rate = "100000/s", repair = false }}'
 
 
 @contextlib.contextmanager

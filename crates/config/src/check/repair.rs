@@ -1,7 +1,5 @@
 //! Checks each source's `repair` against its provider. It makes no network requests.
 
-use hookgate_providers::find;
-
 use super::destinations::refuse_forbidden;
 use super::{Findings, Severity};
 use crate::{Group, RepairRules, RepairSettings, Settings, SourceSettings};
@@ -62,10 +60,8 @@ fn options(table: &str, repair: &RepairSettings, rules: &RepairRules, found: &mu
     }
 }
 
-/// The comparison looks for receipts under the provider's ids. With other ids, every event would seem to be missing.
 fn identity(table: &str, source: &SourceSettings, found: &mut Findings) {
-    let usual = find(source.provider.name).map(|provider| provider.delivery_id);
-    if usual != Some(source.provider.delivery_id) {
+    if !source.has_provider_ids() {
         found.add(
             Severity::Error,
             table,

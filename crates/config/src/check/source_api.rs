@@ -63,6 +63,12 @@ fn misplaced_options(
     }
     if let Some(repair) = &source.repair {
         reject(CONNECTION_OPTIONS, "is shared with `repair`: move it there");
+        if api.repair == Some(false) {
+            reject(
+                &["repair"],
+                "is false, but the source has a `repair` table: remove one of the two",
+            );
+        }
         if repair.rate.is_some() {
             reject(
                 &["rate"],

@@ -21,7 +21,7 @@ declare! {
         .subject("database")
         .event_after(30)
         .meaning("Postgres is unavailable, read-only or full, writes are waiting for a lock, or another readiness \
-                  check fails. Senders get 503 unless the intake log accepts their requests.")
+                  check fails. The intake log buffers webhooks meanwhile, and the alert says if it can't.")
         .advice("Make sure that Postgres is running, accepts this gateway's login and writes, and has free disk \
                  space. The gateway's log has the error");
 
@@ -70,9 +70,12 @@ declare! {
 
     REQUEST_REFUSED = FindingKind::warning("request.refused", Rejected)
         .event_after(300)
-        .meaning("A request that may be one of the provider's webhooks was rejected in the last hour. The event is \
-                  published only if there were at least three.")
-        .advice(REFUSALS_BURST.advice)
+        .meaning("A request that may be one of the provider's webhooks was rejected in the last hour, or the source has \
+                  [rejected several in a row](rejected-requests.md#how-long-they-are-reported) and accepted none since. \
+                  The event is published for those, or for three in an hour.")
+        .advice("Run `hookgate refusals list --source {about}` to see why. If you correct the secret, the webhooks \
+                 are released automatically. After any other fix, run `hookgate refusals release --source {about}`. If \
+                 they are not webhooks, run `hookgate refusals dismiss --source {about}`")
         .link("refused?source={about}");
 
     WORKERS_NONE = FindingKind::error("workers.none", Stalled)
@@ -278,8 +281,10 @@ declare! {
         .link("sources/{about}");
 
     SOURCE_GAP = FindingKind::error("source.gap", MissingEvents)
-        .meaning("No gateway accepted a source's webhooks for [longer than its provider \
-                  retries](../receive/reconciliation.md#after-downtime), and the source has no reconciliation. The \
+        // After a database outage, another gateway may yet report that it has accepted the webhooks.
+        .event_after(15)
+        .meaning("No gateway accepted a source's webhooks for over a minute, and for [longer than its provider is \
+                  known to retry](../receive/reconciliation.md#after-downtime). The source has no `repair` table. The \
                   finding lasts until you acknowledge its incident.")
         .advice("Have the provider resend the webhooks of that period, or fetch what has changed from its API. Then \
                  run `hookgate incidents ack missing_events:{about}`")
@@ -513,6 +518,12 @@ declare! {
         .advice("Check that your handlers and SQL views work with the new version")
         .link("sources/{about}");
 
+    REPAIR_UNAVAILABLE = FindingKind::notice("repair.unavailable")
+        .meaning("[Default reconciliation](../receive/reconciliation.md#reconciliation-by-default) does not work, for \
+                  example because the API key lacks a permission. Webhooks are still received.")
+        .advice("Fix the cause and run `hookgate repair {about}`, or turn reconciliation off with `api.repair = false`")
+        .link("sources/{about}");
+
     REPAIR_EDITED = FindingKind::info("repair.edited")
         .meaning("In the last day, the registration changed between two polls. The provider does not show whether it \
                   had other settings in between.")
@@ -551,11 +562,22 @@ declare! {
         .advice("To preserve order, give every gateway `intake.log = \"s3\"` and the same `intake.url`")
         .link("intake");
 
+    SOURCE_SHORT_GAP = FindingKind::info("source.short_gap")
+        .meaning("In the last day, no gateway accepted a source's webhooks for up to a minute, as in a restart. Its \
+                  provider is [not known to retry](../receive/reconciliation.md#after-downtime), and the source has no \
+                  `repair` table.")
+        .advice("Look in the provider's delivery log for webhooks that failed at that time, and have it resend them")
+        .link("sources/{about}");
+
     DATABASE_OUTAGE = FindingKind::info("database.outage")
         .meaning("In the last day, a gateway could not write to Postgres for at least 30 seconds, or rejected a \
                   webhook during a shorter outage.")
-        .advice("Webhooks that the intake log did not accept failed during that time. If a provider neither retries \
-                 nor has reconciliation, have it resend them");
+        .advice("There is nothing to do, unless `intake.unbuffered` or `source.gap` is reported too");
+
+    INTAKE_UNBUFFERED = FindingKind::info("intake.unbuffered")
+        .meaning("During a database outage in the last day, a gateway had no usable intake log, or rejected a webhook \
+                  without buffering it.")
+        .advice("If a provider neither retries nor has reconciliation, have it resend the webhooks of that time");
 
     DATABASE_UNWATCHED = FindingKind::info("database.unwatched")
         .meaning("In the last day, Postgres started while no gateway was running. Hookgate can't distinguish that \

@@ -60,6 +60,10 @@ settings! {
         /// Credentials for `proxy`.
         #[option(example = { user = "hookgate", password = { env = "PROXY_PASSWORD" } })]
         proxy_auth: Option<ProxyLogin>,
+        /// Whether `token` is also used to recover missed events, if the source has a public URL and no `repair` table.
+        /// This is on by default for Stripe, Paddle, Square, WorkOS and Chargebee, except in `hookgate dev`.
+        #[option(example = true)]
+        repair: Option<bool>,
     }
 }
 

@@ -106,9 +106,15 @@ fn failing(state: &Completeness) -> Option<Finding> {
         ..
     } = state;
     let failure = state.failure.as_ref()?;
+    let detail = json!({ "since": since, "reason": failure });
+    // The key was given for reading objects, and need not allow more.
+    if state.is_default {
+        let summary = format!("Missed events of source {source} can't be recovered: {failure}");
+        return Some(Finding::new(&kinds::REPAIR_UNAVAILABLE, source, summary).detail(detail));
+    }
+
     let summary = format!("Reconciliation of source {source} is failing: {failure}");
-    let finding = Finding::new(&kinds::REPAIR_FAILING, source, summary);
-    let finding = finding.detail(json!({ "since": since, "reason": failure }));
+    let finding = Finding::new(&kinds::REPAIR_FAILING, source, summary).detail(detail);
     Some(
         if *failures >= FAILURE_THRESHOLD || is_older(state, *since, GRACE_PERIOD) {
             finding

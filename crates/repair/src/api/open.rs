@@ -83,7 +83,7 @@ pub(crate) fn open_for(
     resolver: Resolver,
     rate_limit: RateLimit,
 ) -> Result<PacedApi, OpenError> {
-    let repair = source.repair.as_ref().ok_or(OpenError::NotSet)?;
+    let repair = source.reconciliation().ok_or(OpenError::NotSet)?;
     let provider = &source.provider.name;
     let kind =
         Kind::for_provider(provider).ok_or_else(|| OpenError::Provider(provider.to_string()))?;

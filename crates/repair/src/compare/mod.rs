@@ -18,7 +18,7 @@ use sqlx::types::Json;
 use tracing::field::display;
 
 use crate::api::client::{ApiError, ErrorKind};
-use crate::api::{Endpoint, Listing, Pause};
+use crate::api::{Endpoint, Listing, Pause, Remark};
 use crate::compare::ties::Ties;
 use crate::compare::window::{
     Bound, Cursor, LAG, Window, WindowRequest, before, initial_start, lagging,
@@ -237,7 +237,8 @@ impl Turn<'_> {
     }
 
     /// Returns two lower bounds for a window: when the source and the webhook both existed, and how far back both the
-    /// provider's events and our receipts are retained.
+    /// provider's events and our receipts are retained. Default reconciliation also raises the first to its own start,
+    /// unless an operator asks for earlier events.
     async fn bounds(
         &self,
         tx: &mut PgConnection,
@@ -246,17 +247,27 @@ impl Turn<'_> {
             snapshot,
             endpoint,
         }: ListContext<'_>,
-        now: DateTime<Utc>,
+        source_state: &SourceState,
     ) -> Result<(Bound, Bound), TurnError> {
+        let now = source_state.now;
         let created_at = snapshot.source_facts.created_at;
         let inherited = snapshot
             .history
             .inherited
             .map(|time| snapshot.skew.earliest(time).min(created_at));
-        let creation = match pass.before_source {
+        let mut creation = match pass.before_source {
             true => Bound::from_creation(DateTime::UNIX_EPOCH, None),
             false => Bound::from_creation(inherited.unwrap_or(created_at), endpoint.created_at),
         };
+        if self.target.is_default() && pass.asked_since.is_none() && !pass.before_source {
+            // A renamed source continues where its former name stopped.
+            creation = creation.max(Bound::from_default_start(
+                inherited.unwrap_or(snapshot.skew.earliest(source_state.enrolled_at)),
+                source_state.compared_to.is_some() || inherited.is_some(),
+                snapshot.skew.earliest(now),
+                self.target.repair.every,
+            ));
+        }
         Ok((
             creation,
             Bound::from_retention(
@@ -374,7 +385,7 @@ impl Turn<'_> {
                 snapshot,
                 endpoint,
             };
-            let (creation, retention) = self.bounds(&mut tx, context, source_state.now).await?;
+            let (creation, retention) = self.bounds(&mut tx, context, &source_state).await?;
             let floor = creation.max(retention);
             for ((_, list), cursor) in names
                 .iter()
@@ -397,7 +408,10 @@ impl Turn<'_> {
 
                 // The webhook may have been registered shortly before the source was created. The first comparison
                 // includes that period, so that deliveries that failed in it are reported.
-                if matches!(cursor, Cursor::Enrolled(_)) && window.since == creation.at {
+                if matches!(cursor, Cursor::Enrolled(_))
+                    && window.since == creation.at
+                    && !self.target.is_default()
+                {
                     window.since = snapshot
                         .early_start(&endpoint)
                         .map_or(window.since, |start| {
@@ -493,7 +507,7 @@ impl Turn<'_> {
                 snapshot,
                 endpoint,
             };
-            let (creation, retention) = self.bounds(tx, context, source_state.now).await?;
+            let (creation, retention) = self.bounds(tx, context, source_state).await?;
             if let Some(window) =
                 Window::new(request, cursor, creation.max(retention)).around(hook.edits())
             {
@@ -537,6 +551,14 @@ impl Turn<'_> {
             }
 
             let page = response?;
+
+            // A remark needs a decision, such as whether handlers can read events of another API version. The default
+            // does not make it for the operator.
+            if self.target.is_default()
+                && let Some(Remark { text, advice }) = api.provider.remarks().pop()
+            {
+                return Err(TurnError::SetUp(format!("{text}: {advice}")));
+            }
             if page
                 .next
                 .as_ref()
@@ -613,7 +635,7 @@ impl Turn<'_> {
         if list.window.moves_cursor && !context.pass.is_plan {
             let cursor = passes::move_cursor(&mut tx, self.claim.source, list).await?;
             // These are today's bounds, because the comparison may have been interrupted for long.
-            let (creation, retention) = self.bounds(&mut tx, context, source_state.now).await?;
+            let (creation, retention) = self.bounds(&mut tx, context, &source_state).await?;
             let cursor = cursor.map_or(Cursor::Enrolled(source_state.enrolled_at), Cursor::At);
             if let Some(lost) = cursor.lost(creation, retention) {
                 self.report_gap(

@@ -94,6 +94,25 @@ impl Bound {
         })
     }
 
+    /// Since when a source is reconciled by default. Its operator may have dealt with earlier events in another way.
+    ///
+    /// Until a comparison has succeeded, the bound trails `now` by one interval, so that a key which gets its permission
+    /// weeks later brings no old events either.
+    pub(crate) fn from_default_start(
+        enrolled_at: DateTime<Utc>,
+        has_compared: bool,
+        now: DateTime<Utc>,
+        every: Duration,
+    ) -> Self {
+        Self {
+            at: match has_compared {
+                true => enrolled_at,
+                false => enrolled_at.max(before(now, every)),
+            },
+            why: "reconciliation was not on before (`hookgate repair` has `--since`)",
+        }
+    }
+
     /// Since when both the provider and the receipts remember events.
     pub(crate) fn from_retention(
         now: DateTime<Utc>,

@@ -33,7 +33,7 @@ impl SourceClient {
         rate_limits: &RateLimits,
     ) -> Result<Self, BoxError> {
         let rate_limit = rate_limits.of_source(source.name.as_str());
-        let repair = if source.repair.is_some() {
+        let repair = if source.reconciliation().is_some() {
             Some(open_for(
                 Purpose::Objects,
                 source,

@@ -20,27 +20,34 @@ use crate::webhooks::history::History;
 /// The wait of a row that needs no turn.
 const NEVER: TimeDelta = TimeDelta::days(36_500);
 
-/// Turns repair on for these sources, and asks for a comparison of each.
+/// Turns repair on for these sources, and asks for a comparison of each. Each name comes with whether the source has
+/// repair only by default. If that was off until now, it starts afresh, because nobody has asked for older events.
 ///
 /// After 20 starts in close succession that recovered nothing, further ones share a comparison a minute, so that a crash
 /// loop does not use up the provider's allowance. New settings are tried at once.
 pub(crate) async fn enrol(
     conn: &mut PgConnection,
-    names: &[&str],
+    sources: &[(&str, bool)],
     is_reload: bool,
 ) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.repair_sources as r (source)
-         select id from hookgate.sources where name = any($1) order by id
+         insert into hookgate.repair_sources as r (source, is_default)
+         select s.id, w.is_default from unnest($1::text[], $3::bool[]) as w(name, is_default)
+           join hookgate.sources s using (name) order by s.id
              on conflict (source) do update
-            set (is_on, is_started, is_poked, starts, start_at, due_at) = (
+            set is_default = excluded.is_default,
+                enrolled_at = case when r.is_on or not excluded.is_default then r.enrolled_at else now() end,
+                compared_to = case when r.is_on or not excluded.is_default then r.compared_to end,
+                compared_at = case when r.is_on or not excluded.is_default then r.compared_at end,
+                (is_on, is_started, is_poked, starts, start_at, due_at) = (
                 select true, true, true, starts, start_at, least(r.due_at, start_at)
                   from (select case when $2 or r.start_at < now() - interval '10 minutes' then 0
                                     else least(r.starts + 1, 20) end as starts) counted,
                        lateral (select case when starts < 20 then now()
                                             when r.start_at > now() then r.start_at
                                             else greatest(now(), r.start_at + interval '1 minute') end as start_at) timed)";
-    sql!(query, names, is_reload).run(conn).await
+    let (names, is_default): (Vec<&str>, Vec<bool>) = sources.iter().copied().unzip();
+    sql!(query, names, is_reload, is_default).run(conn).await
 }
 
 /// Turns repair off. The sources become due, so that a gateway whose file still has their `repair` turns it on again.

@@ -211,7 +211,7 @@ pub(crate) fn absence(
     });
     if let Some((hook, heir)) = known.zip(heir) {
         let advice =
-            "correct its URL at the provider or `public_url`, or remove this source's `repair`"
+            "correct its URL at the provider or `public_url`, or turn off this source's reconciliation"
                 .to_owned();
         let text = format!("the endpoint {} points to {heir}", hook.id);
         return EndpointProblem {

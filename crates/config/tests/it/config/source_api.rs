@@ -10,6 +10,10 @@ const REPAIR: &str = "repair.token = { env = 'KEY' }";
 const URL: &str = "api.object_url = 'https://api.example.test/payments/{id}'";
 
 fn load(provider: &str, lines: &[&str]) -> Result<Settings, String> {
+    load_in(Mode::Dev, provider, lines)
+}
+
+fn load_in(mode: Mode, provider: &str, lines: &[&str]) -> Result<Settings, String> {
     let secrets = if lines.contains(&"template = true") {
         ""
     } else {
@@ -22,7 +26,7 @@ fn load(provider: &str, lines: &[&str]) -> Result<Settings, String> {
     let variables = env(&[SECRETS[0], ("KEY", KEY)]);
 
     let settings =
-        Settings::from_toml(&text, &variables, Mode::Dev).map_err(|error| error.to_string())?;
+        Settings::from_toml(&text, &variables, mode).map_err(|error| error.to_string())?;
     settings
         .refuse_contradictions()
         .map_err(|error| error.to_string())?;
@@ -142,5 +146,60 @@ fn endpoints_cannot_fetch_with_the_credentials_of_their_template() {
         "stripe",
         &["template = true", REPAIR, "api = {}"],
         "without credentials",
+    );
+}
+
+const PUBLIC_URL: &str = "public_url = 'https://hooks.example.test'";
+const OBJECT_URL: &str = "api.object_url = 'https://api.example.test/payments/{/id}'";
+
+#[test]
+fn default_reconciliation_connects_as_api_does() {
+    let proxy = "api.proxy = 'http://proxy.example.test:3128'";
+    for (provider, url) in [
+        ("stripe", "api.url = 'https://api.example.test'"),
+        ("paddle", OBJECT_URL),
+    ] {
+        let settings = load_in(Mode::Serve, provider, &[PUBLIC_URL, TOKEN, url, proxy]).unwrap();
+        let repair = settings.sources["shop"].reconciliation().unwrap();
+        assert_eq!(repair.token.as_ref().unwrap().expose(), KEY);
+        assert_eq!(
+            repair.api_url.as_ref().unwrap().as_str(),
+            "https://api.example.test/"
+        );
+        assert!(repair.connection().proxy.is_some());
+    }
+}
+
+#[test]
+fn default_reconciliation_leaves_the_fingerprint_unchanged() {
+    let load = |mode| load_in(mode, "stripe", &[PUBLIC_URL, TOKEN]).unwrap();
+    let (on, off) = (load(Mode::Serve), load(Mode::Dev));
+    assert!(on.sources["shop"].reconciliation().is_some());
+    assert!(off.sources["shop"].reconciliation().is_none());
+    assert_eq!(on.fingerprint(), off.fingerprint());
+}
+
+#[test]
+fn some_sources_have_no_default_reconciliation() {
+    let header = "api.token_header = 'x-api-key'";
+    let table: [(&str, &[&str]); 7] = [
+        ("stripe", &[TOKEN]),
+        ("stripe", &[PUBLIC_URL]),
+        ("stripe", &[PUBLIC_URL, TOKEN, "api.repair = false"]),
+        ("stripe", &[PUBLIC_URL, TOKEN, "delivery_id = ['json:/n']"]),
+        ("paddle", &[PUBLIC_URL, TOKEN, OBJECT_URL, header]),
+        ("github", &[PUBLIC_URL, TOKEN, OBJECT_URL]),
+        ("mollie", &[PUBLIC_URL, TOKEN, OBJECT_URL]),
+    ];
+    for (provider, lines) in table {
+        let settings = load_in(Mode::Serve, provider, lines).unwrap();
+        let repair = settings.sources["shop"].reconciliation();
+        assert!(repair.is_none(), "{provider}: {lines:?}");
+    }
+
+    assert_rejected(
+        "stripe",
+        &[REPAIR, "api.repair = false"],
+        "`source.shop.api.repair` is false",
     );
 }
