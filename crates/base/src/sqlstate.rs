@@ -17,9 +17,11 @@ const POOLER_HAS_NO_SERVER: [&str; 8] = [
 ];
 
 /// The SQLSTATEs and words with which poolers refuse a client because they are full.
-const POOLER_IS_FULL: [(&str, &str); 4] = [
+const POOLER_IS_FULL: [(&str, &str); 5] = [
     // PgBouncer, at `max_client_conn`.
     ("08P01", "no more connections allowed"),
+    // PgBouncer, at its limit for a database or a user: <https://github.com/pgbouncer/pgbouncer/blob/master/src/client.c>
+    ("08P01", "client connections exceeded"),
     // Supavisor, with `(EMAXCONN)` or `(EMAXCONNSESSION)`:
     // <https://github.com/supabase/supavisor/blob/main/lib/supavisor/errors/max_connections_error.ex>
     ("XX000", "(EMAXCONN"),

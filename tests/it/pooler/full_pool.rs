@@ -48,6 +48,10 @@ async fn a_full_pool_is_a_connection_limit_that_sqlx_retries() {
         ("XX000", "MaxClientsInSessionMode: max clients reached"),
         ("XX000", "Max client connections reached"),
         ("08P01", "no more connections allowed (max_client_conn)"),
+        (
+            "08P01",
+            "client connections exceeded (max_db_client_connections)",
+        ),
     ] {
         let error = connection_error(code, message).await;
         assert!(is_at_connection_limit(&error), "{error}");
