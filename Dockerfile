@@ -31,7 +31,7 @@ RUN find . -path ./target -prune -o -name '*.rs' -exec touch {} + \
 
 FROM scratch
 COPY --from=build /image/root/ /
-# compose.yaml keeps the intake log here. A new volume takes its owner from the folder it is mounted on.
+# The intake log is here by default. A new volume takes its owner from the folder it is mounted on.
 COPY --from=build --chown=10001:10001 /image/state/ /var/lib/
 LABEL org.opencontainers.image.title="hookgate" \
       org.opencontainers.image.description="Webhook gateway: verifies, deduplicates, queues and replays webhooks" \

@@ -18,10 +18,6 @@ CONFIGURATION = """
 [source.github]
 provider = "github"
 secrets = [{ env = "GITHUB_SECRET" }]
-
-[intake]
-log = "local"
-folder = "/var/lib/hookgate-intake"
 """
 # resolv.conf can't name a port, so the name server has a loopback address of its own.
 NAME_SERVER = "127.0.80.53"
@@ -91,7 +87,7 @@ def check_gateway(bare: Container, settings: Any, postgres: Postgres, work: Path
             eventually(lambda: gateway.run(health)[0] == 0, "the health check passes", process.log)
             expect(is_acknowledged(port, SECRET, "first"), "an event is acknowledged", process.log())
             postgres.stop()
-            expect(is_acknowledged(port, SECRET, "second"), "the intake log works in its volume", process.log())
+            expect(is_acknowledged(port, SECRET, "second"), "the intake log uses its volume by default", process.log())
             postgres.start()
             eventually(lambda: postgres.pushes("gateway") == 2, "both events are stored", process.log)
             gateway.succeeds([*hookgate, "deliveries", "list"], "commands reach the gateway")

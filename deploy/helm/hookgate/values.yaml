@@ -42,8 +42,9 @@ worker:
   resources:
     requests: { cpu: 100m, memory: 256Mi }
 
-# With `intake.log = "local"` in the configuration, each pod that receives webhooks gets a volume of its own.
-# With "s3" no pod has one: see deploy/cluster/values.yaml.
+# By default, each pod that receives webhooks keeps its intake log in an emptyDir.
+# With `intake.log = "local"` in the configuration, it gets this persistent volume instead.
+# With "s3" no pod has either: see deploy/cluster/values.yaml.
 # Kubernetes refuses to change these two later.
 intakeVolume:
   # At least twice `intake.size`.
@@ -76,7 +77,7 @@ ingress:
   host: ""
   className: ""
   tlsSecretName: ""
-  # Let the controller accept bodies as large as `server.max_body`.
+  # The chart raises the NGINX controllers' body limit to the largest `max_body`, unless you set it here.
   annotations: {}
 
 # Opens the API, the dashboard and /metrics to the cluster, on port 8081. It needs an [[operator.token]] or a sign-in.

@@ -54,6 +54,7 @@ REFUSED = {
     "not TOML": {"config": "hookgate.toml"},
     "must be a table": {"config": "[[intake]]"},
     "shutdown_grace": {"config": "[server]\nshutdown_grace = 30"},
+    "max_body": {"config": "[server]\nmax_body = 25"},
     "operator.token": {"operatorService": {"enabled": True}},
     "HOOKGATE__INTAKE__LOG": {"env": [{"name": "HOOKGATE__INTAKE__LOG", "value": "local"}]},
     "ingress.host": {"ingress": {"enabled": True}},
@@ -81,6 +82,19 @@ def check_templates(work: Path) -> None:
         expect(word in said, f"a refusal says `{word}`", said)
 
 
+def check_body_limit(work: Path) -> None:
+    annotation = "nginx.ingress.kubernetes.io/proxy-body-size"
+    ingress = {"enabled": True, "host": "hooks.example.com"}
+    cases = [
+        ({"ingress": ingress}, f'"{25 << 20}"'),
+        ({"ingress": ingress, "config": '[source.large]\nmax_body = "40MB"'}, f'"{40 << 20}"'),
+        ({"ingress": ingress | {"annotations": {annotation: "8m"}}}, "8m"),
+    ]
+    for changes, limit in cases:
+        manifest = run("helm", "template", CHART, "--show-only=templates/ingress.yaml", values(work, changes))
+        expect(f"{annotation}: {limit}" in manifest, f"the ingress accepts bodies of {limit}", manifest)
+
+
 def selected(selector: dict[str, str], workloads: list[Any]) -> list[str]:
     pods = {one["metadata"]["name"]: one["spec"]["template"]["metadata"]["labels"] for one in workloads}
     return [name for name, labels in pods.items() if selector.items() <= labels.items()]
@@ -103,6 +117,7 @@ def release(cluster: Cluster, claim: str, *arguments: str | Path) -> None:
 
 def check_all_roles(cluster: Cluster, postgres: Postgres) -> None:
     [gateway] = workloads(cluster)
+    expect(gateway["kind"] == "Deployment", "the default needs no storage class", gateway["kind"])
     [text] = files(cluster).values()
     expect(text == PLAIN, "the configuration arrives unchanged", text)
     pod = cluster.pod(gateway, "hookgate")
@@ -112,9 +127,10 @@ def check_all_roles(cluster: Cluster, postgres: Postgres) -> None:
         expect(is_acknowledged(pod.ports["public"], SECRET, "first"), "an event is acknowledged", process.log())
         pod.container.succeeds(["hookgate", "deliveries", "list"], "`kubectl exec` reaches the gateway")
         postgres.stop()
-        expect(not is_acknowledged(pod.ports["public"], SECRET, "lost"), "without a volume, nothing is buffered")
-        expect(not pod.passes("readinessProbe") and pod.passes("livenessProbe"), "the pod is unready, but stays")
+        expect(is_acknowledged(pod.ports["public"], SECRET, "buffered"), "an outage is buffered by default")
+        expect(pod.passes("readinessProbe") and pod.passes("livenessProbe"), "the pod stays in the service")
         postgres.start()
+        eventually(lambda: postgres.pushes("hookgate") == 2, "the buffered event is stored", process.log)
         expect(process.terminate() == 0, "SIGTERM ends it with 0", process.log())
 
 
@@ -146,10 +162,10 @@ def check_split_roles(cluster: Cluster, postgres: Postgres) -> None:
             expect(ingest.passes("livenessProbe") and worker.passes("livenessProbe"), "no pod is restarted")
         # Leaving the block killed the pod.
         postgres.start()
-        expect(postgres.pushes("hookgate") == 1, "the buffered event is only in the volume")
+        expect(postgres.pushes("hookgate") == 2, "the buffered event is only in the volume")
         successor = cluster.pod(both[0], "hookgate")
         with successor.container.start(successor.command) as receiving:
-            eventually(lambda: postgres.pushes("hookgate") == 2, "the next pod stores it", receiving.log)
+            eventually(lambda: postgres.pushes("hookgate") == 3, "the next pod stores it", receiving.log)
 
 
 def check_cluster_values(cluster: Cluster, postgres: Postgres) -> None:
@@ -215,6 +231,7 @@ def check(binary: Path) -> None:
     with tempfile.TemporaryDirectory(prefix="hookgate-chart-") as folder:
         work = Path(folder)
         check_templates(work)
+        check_body_limit(work)
         run(ROOT / "packaging/image/rootfs", binary, work / "image")
         with sandbox.postgres() as postgres, cluster(work, work / "image/root") as running:
             check_release(running, postgres)

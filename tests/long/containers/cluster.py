@@ -94,6 +94,10 @@ class Cluster:
                 os.chown(folder, 0, security["fsGroup"])
                 folder.chmod(0o2775)
                 container.volumes[mount["mountPath"]] = folder
+            elif "emptyDir" in volume:
+                folder = Path(tempfile.mkdtemp(dir=self.work))
+                folder.chmod(0o777)
+                container.volumes[mount["mountPath"]] = folder
             else:
                 container.files[mount["mountPath"]] = self.projected(volume)
         return Pod(spec, container, ["hookgate", *spec["args"]], ports)

@@ -29,6 +29,31 @@ impl Value for DataFolder {
     }
 }
 
+/// The folder of the intake log. The container image's working directory is read-only, so it has another default.
+///
+/// A variable in the image would override the `intake.folder` of a configuration file.
+pub(crate) struct IntakeFolder(pub(crate) PathBuf);
+
+const DEFAULT_INTAKE_FOLDER: &str = "./hookgate-intake";
+const IMAGE_INTAKE_FOLDER: &str = "/var/lib/hookgate-intake";
+
+impl Value for IntakeFolder {
+    const KIND: &'static str = PathBuf::KIND;
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
+        let DataFolder(path) = DataFolder::read(entry, reader)?;
+        let is_writable = |folder: &str| access(folder, Access::WRITE_OK).is_ok();
+        let is_unusable_default =
+            path == Path::new(DEFAULT_INTAKE_FOLDER) && !path.exists() && !is_writable(".");
+
+        if is_unusable_default && is_writable(IMAGE_INTAKE_FOLDER) {
+            Ok(Self(IMAGE_INTAKE_FOLDER.into()))
+        } else {
+            Ok(Self(path))
+        }
+    }
+}
+
 fn beside(path: &Path, file_folder: &Path) -> PathBuf {
     file_folder.join(path.strip_prefix(".").unwrap_or(path))
 }

@@ -31,5 +31,22 @@
 {{- $unit := get (dict "ms" 1 "s" 1000 "m" 60000 "h" 3600000 "d" 86400000) (regexFind "[a-z]+" $grace) -}}
 {{- $seconds := div (add 999 (mul $unit (regexFind "[0-9]+" $grace | atoi))) 1000 -}}
 
-{{- dict "grace" $grace "graceSeconds" $seconds "intakeLog" (dig "intake" "log" "auto" $file) "tls" (hasKey ($file.server | default dict) "tls") | toJson -}}
+{{- $maxBody := include "hookgate.bytes" (dig "server" "max_body" "25MB" $file) | atoi -}}
+{{- range $source := $file.source -}}
+{{- if and (kindIs "map" $source) (hasKey $source "max_body") -}}
+{{- $maxBody = max $maxBody (include "hookgate.bytes" $source.max_body | atoi) -}}
+{{- end -}}
+{{- end -}}
+
+{{- dict "maxBody" (toString $maxBody) "grace" $grace "graceSeconds" $seconds "intakeLog" (dig "intake" "log" "auto" $file) "tls" (hasKey ($file.server | default dict) "tls") | toJson -}}
+{{- end }}
+
+{{/* The number of bytes in a size such as "25MB". */}}
+{{- define "hookgate.bytes" -}}
+{{- $size := toString . | lower -}}
+{{- if not (regexMatch "^[0-9]+ *[kmg]?b$" $size) -}}
+{{- fail (printf "a `max_body` in `config` is %q: write a whole number and a unit, as in \"25MB\"" (toString .)) -}}
+{{- end -}}
+{{- $unit := get (dict "b" 1 "kb" 1024 "mb" 1048576 "gb" 1073741824) (regexFind "[a-z]+" $size) -}}
+{{- mul $unit (regexFind "[0-9]+" $size | atoi) -}}
 {{- end }}

@@ -8,10 +8,13 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "hookgate.labels" (dict "root" . "component" (include "hookgate.receiver" .)) | nindent 4 }}
-  {{- with $ingress.annotations }}
+  # Both NGINX controllers reject bodies above 1 MB by default:
+  # https://kubernetes.github.io/ingress-nginx/user-guide/nginx-configuration/annotations/#custom-max-body-size
+  # https://docs.nginx.com/nginx-ingress-controller/configuration/ingress-resources/advanced-configuration-with-annotations/
+  {{- $maxBody := (include "hookgate.settings" . | fromJson).maxBody }}
+  {{- $bodyLimits := dict "nginx.ingress.kubernetes.io/proxy-body-size" $maxBody "nginx.org/client-max-body-size" $maxBody }}
   annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+    {{- mergeOverwrite $bodyLimits ($ingress.annotations | default dict) | toYaml | nindent 4 }}
 spec:
   {{- with $ingress.className }}
   ingressClassName: {{ quote . }}

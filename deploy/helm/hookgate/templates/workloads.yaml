@@ -2,10 +2,11 @@
 {{- range $component, $roles := include "hookgate.components" . | fromJson }}
 {{- $of := dict "root" $ "component" $component }}
 {{- $own := get $.Values $component }}
-{{- $buffers := and (has "ingest" $roles) (eq $settings.intakeLog "local") }}
+{{- $hasFolder := and (has "ingest" $roles) (has $settings.intakeLog (list "auto" "local")) }}
+{{- $isPersistent := and $hasFolder (eq $settings.intakeLog "local") }}
 ---
 apiVersion: apps/v1
-kind: {{ $buffers | ternary "StatefulSet" "Deployment" }}
+kind: {{ $isPersistent | ternary "StatefulSet" "Deployment" }}
 metadata:
   name: {{ include "hookgate.name" $ }}-{{ $component }}
   namespace: {{ quote $.Release.Namespace }}
@@ -18,7 +19,7 @@ spec:
   selector:
     matchLabels:
       {{- include "hookgate.selector" $of | nindent 6 }}
-  {{- if $buffers }}
+  {{- if $isPersistent }}
   serviceName: {{ include "hookgate.name" $ }}
   # Updates still replace one pod at a time.
   podManagementPolicy: Parallel
@@ -67,6 +68,11 @@ spec:
               {{- include "hookgate.selector" $of | nindent 14 }}
         {{- end }}
       {{- include "hookgate.pod" (dict "root" $ "configMap" (include "hookgate.configMap" $)) | nindent 6 }}
+        {{- if and $hasFolder (not $isPersistent) }}
+        # This needs no storage class. It has no `sizeLimit`, because exceeding one would evict the pod with its webhooks.
+        - name: intake
+          emptyDir: {}
+        {{- end }}
       containers:
         - name: hookgate
           args: [serve, --roles, {{ join "," $roles | quote }}]
@@ -104,5 +110,5 @@ spec:
               sleep:
                 seconds: {{ int $.Values.drainSeconds }}
           {{- end }}
-          {{- include "hookgate.container" (dict "root" $ "database" $.Values.database "resources" $own.resources "intake" $buffers) | nindent 10 }}
+          {{- include "hookgate.container" (dict "root" $ "database" $.Values.database "resources" $own.resources "intake" $hasFolder) | nindent 10 }}
 {{- end }}
