@@ -43,6 +43,7 @@ export function backlog({ database_away: isAway, deliveries, bytes, limit, oldes
       fact('Waiting deliveries', isKnown ? count(deliveries) : 'Not known'),
       fact('Oldest', oldest && moment(oldest)),
       fact('Size', isKnown && `${size(bytes)} of ${size(limit)}`),
+      fact('Webhooks that get 503', isKnown && bytes >= limit / 2 && 'No longer buffered, because the log is half full'),
       fact('Requests set aside', setAside > 0 && count(setAside)),
       fact(
         'Requests recorded without a check of order',

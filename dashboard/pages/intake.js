@@ -29,13 +29,13 @@ export async function load(_, signal) {
  */
 export function view({ log, items, next }) {
   if (!log) {
-    const help = h('p', null, 'Senders get 503 while the database is unavailable. To keep their requests, set intake.log.');
+    const help = h('p', null, 'It can’t buffer webhooks during a database outage. Check intake.log and intake.folder.');
     return page('Intake log', undefined, empty('This gateway has no intake log', help));
   }
   return page(
     'Intake log',
     undefined,
-    h('p', { class: 'faint' }, 'Requests are buffered here while the database is unavailable, and are stored when it recovers.'),
+    h('p', { class: 'faint' }, 'Webhooks are buffered here during a database outage, even if they get 503, and are stored afterwards.'),
     backlog(log),
     items.length > 0 &&
       h(

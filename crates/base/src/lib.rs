@@ -24,6 +24,7 @@ pub mod git_ignore;
 pub mod handler_protocol;
 pub mod headers;
 pub mod hops;
+pub mod interaction;
 pub mod intervals;
 pub mod judge;
 pub mod jwt;

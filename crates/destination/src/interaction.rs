@@ -1,23 +1,11 @@
-//! Recognises interactions: the slash commands, clicks and form submissions of Slack and Discord.
+//! Decides how to forward interactions: the slash commands, clicks and form submissions of Slack and Discord.
 //!
 //! Unlike an event, an interaction is sent only once, so applications don't guard against duplicates. `retry_safety.rs`
 //! therefore holds one that may have run, instead of retrying it.
 
+pub(super) use hookgate_base::interaction::is_interaction;
 use hookgate_config::{ForwardSettings, Method, Signing};
 use hookgate_net::Refusal;
-use serde_json::Value;
-
-pub(super) fn is_interaction(provider: &str, body: &[u8]) -> bool {
-    match provider {
-        // The Events API sends JSON, and everything else is a form.
-        "slack" => body.first().is_some_and(u8::is_ascii_alphabetic),
-        // Only an interaction has a token for follow-up messages.
-        "discord" => {
-            serde_json::from_slice::<Value>(body).is_ok_and(|json| json["token"].is_string())
-        }
-        _ => false,
-    }
-}
 
 /// Whether the destination was written to be called by the provider, and nothing says that it can handle duplicates. An
 /// application that verifies hookgate's own signature is expected to deduplicate by `webhook-id`.

@@ -158,20 +158,18 @@ impl Vitals {
 
     /// What happens to webhooks while the database accepts no writes.
     pub(crate) fn effect_on_senders(&self) -> &'static str {
-        match (self.receiving.is_on(), self.can_buffer()) {
-            (false, _) => "this process can't do its work",
-            (true, true)
-                if self
-                    .intake
-                    .as_ref()
-                    .is_some_and(|log| log.is_for_all_sources()) =>
-            {
-                "the intake log is buffering webhooks"
+        if !self.receiving.is_on() {
+            return "this process can't do its work";
+        }
+        match self.intake.as_ref().filter(|_| self.can_buffer()) {
+            None => "webhooks get 503",
+            Some(log) if !log.asks_for_retries() => "the intake log is buffering webhooks",
+            Some(log) if log.status().has_room_for_unacknowledged() => {
+                "the intake log is buffering webhooks, including those that get 503"
             }
-            (true, true) => {
-                "the intake log is buffering the webhooks of providers that never retry, and other webhooks get 503"
+            Some(_) => {
+                "the intake log is half full, so webhooks that get 503 are no longer buffered"
             }
-            (true, false) => "webhooks get 503",
         }
     }
 

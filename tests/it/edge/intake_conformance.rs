@@ -271,6 +271,10 @@ async fn who_asks_for_an_answer_is_told_to_ask_again(log: Log) {
         .send(to)
         .await;
     assert_eq!(asked.status, 503, "{}", asked.text);
+
+    // The sender may not ask again, so its event is kept.
+    site.proxy.open();
+    site.all_done(2).await;
     gateway.shutdown().await;
 }
 

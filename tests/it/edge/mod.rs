@@ -15,6 +15,7 @@ mod intake_bucket_set_aside;
 mod intake_bucket_slow;
 mod intake_conformance;
 mod intake_erased;
+mod intake_every_provider;
 mod intake_killed;
 mod intake_operators;
 mod intake_order;

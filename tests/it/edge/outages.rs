@@ -257,6 +257,8 @@ async fn a_short_outage_leaves_a_notice_only_if_a_webhook_was_rejected() {
         number(&fixture.pool, notices).await
     })
     .await;
+    let unbuffered = "select count(*) from hookgate.notices where kind = 'intake.unbuffered'";
+    assert_eq!(number(&fixture.pool, unbuffered).await, 1);
 
     fixture.gateway.shutdown().await;
     server.stop().await;

@@ -18,7 +18,6 @@ from harness import Deployment, Receiver, Request, Response, report, request, wa
 from histories import Webhook
 
 SECRET = "whsec_dGhlIHNlY3JldCBvZiBhbGwgc291cmNlcw=="
-# There is no intake log, because events that two gateways buffer on their own disks can swap places.
 SHARED_CONFIG = """
 [database]
 url = { env = "DATABASE_URL" }

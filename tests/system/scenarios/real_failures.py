@@ -142,7 +142,9 @@ def read_only_database(site: OnCall) -> None:
     ended = utc_now()
     set_read_only("off")
     site.expect_resolution(delivered=2)
-    earlier, latest = re.findall("Notice: .*", site.run("status"))
+    status = site.run("status")
+    assert "resend" not in status, f"every webhook was buffered: {status}"
+    earlier, latest = re.findall("Notice: .*", status)
     assert "An earlier outage" in earlier and "Database outage from" in latest, (earlier, latest)
 
     # Users have senders resend the webhooks of this period, so it must include the whole outage.

@@ -14,6 +14,7 @@ use hookgate_repair::backfill::report::BackfillState;
 use hookgate_repair::report::{self, Which};
 use hookgate_store::database::single;
 use hookgate_store::outage;
+use hookgate_store::sql::admin::notices;
 use hookgate_store::sql::retention::partitions;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::tables::coverage::{self, Coverage};
@@ -68,18 +69,14 @@ pub(super) async fn check_tables(operator: &Operator) -> sqlx::Result<Vec<TableS
     let backfills = backfill::report::latest(&mut tx).await?;
     let repairs = report::read(&mut tx, Which::All).await?;
     let rejecting = sources_rejecting_webhooks(&mut tx, &operator.receiving).await?;
-    let outage_ended_at = if operator
-        .intake
-        .as_ref()
-        .is_some_and(|log| log.is_for_all_sources())
-    {
-        // The intake log accepts webhooks during an outage.
-        None
+    let has_log = operator.intake.as_ref().is_some_and(|log| log.is_open());
+    let outage_ended_at = if has_log {
+        sql::recent_outage_end(&mut tx, notices::UNBUFFERED).await?
     } else if operator.recording.is_in_outage() {
         // The database is back, but the outage's notice is not stored yet.
         Some(Stamp(now))
     } else {
-        sql::recent_outage_end(&mut tx).await?
+        sql::recent_outage_end(&mut tx, notices::OUTAGE).await?
     };
 
     let mut found = Vec::new();

@@ -1,6 +1,5 @@
 //! The statements behind a state table's status.
 
-use hookgate_store::sql::admin::notices;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::sql;
 use sqlx::PgConnection;
@@ -53,8 +52,12 @@ pub(super) async fn last_event_at(
     sql!(query, forwards).value(conn).await
 }
 
-/// When the last outage ended, if that was within an hour. After that, providers are assumed to have retried.
-pub(super) async fn recent_outage_end(conn: &mut PgConnection) -> sqlx::Result<Option<Stamp>> {
+/// When the last outage with this kind of notice ended, if that was within an hour. After that, providers are assumed to
+/// have retried.
+pub(super) async fn recent_outage_end(
+    conn: &mut PgConnection,
+    notice: &str,
+) -> sqlx::Result<Option<Stamp>> {
     let query = "select max(seen_at) from hookgate.notices where kind = $1 and seen_at > now() - interval '1 hour'";
-    sql!(query, notices::OUTAGE).value(conn).await
+    sql!(query, notice).value(conn).await
 }

@@ -127,6 +127,9 @@ pub(crate) fn summary(
             "They fill {}% of `intake.size`.",
             status.bytes.saturating_mul(100) / status.limit.max(1)
         ));
+        if !status.has_room_for_unacknowledged() {
+            lines.push("Webhooks that get 503 are no longer buffered.".to_owned());
+        }
     }
     if status.set_aside > 0 {
         let when = if bucket.is_some() {

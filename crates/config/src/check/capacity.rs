@@ -112,11 +112,10 @@ fn connections(config: &Settings, found: &mut Findings) {
 }
 
 fn overload(config: &Settings, found: &mut Findings) {
-    if config.intake.overload && !config.intake.has_log() {
+    if config.intake.overload && config.intake.log == crate::IntakeLog::Off {
         found.error(
             "intake.overload",
-            "is on and `intake.log` is \"auto\" or \"off\", so there is no log to buffer excess requests: set `intake.log` to \
-             \"local\" or \"s3\"",
+            "is on and `intake.log` is \"off\", so there is no log to buffer excess requests: remove one of the two",
         );
     }
 }

@@ -41,6 +41,8 @@ struct Outage {
     ended_before: Option<DateTime<Utc>>,
     /// Whether a webhook was neither stored nor buffered.
     has_rejected_webhooks: bool,
+    /// Whether the gateway was unable to buffer. A load balancer then rejects webhooks that the gateway never sees.
+    was_without_log: bool,
     cause: Finding,
     alert: Option<Alert>,
     /// When to send the alert to the forwards that don't have it. `None` once all have it.
@@ -76,6 +78,7 @@ impl Monitor {
                     began_after: worked_at,
                     ended_before: None,
                     has_rejected_webhooks: false,
+                    was_without_log: false,
                     cause: cause.clone(),
                     alert: None,
                     send_at: Some(failed_at),
@@ -83,6 +86,8 @@ impl Monitor {
                 outage.last_failure = failed_at;
                 outage.ended_before = None;
                 outage.has_rejected_webhooks |= rejected_at.is_some();
+                outage.was_without_log |=
+                    self.vitals.receiving.is_on() && !self.vitals.can_buffer();
                 if outage.alert.is_none() {
                     outage.cause = cause;
                 }
@@ -157,17 +162,25 @@ impl Monitor {
         // Formatting drops the fraction of a second, so round up.
         let ended = ended_before + TimeDelta::seconds(1);
         let period = format!(
-            "Database outage from {} to {}",
+            "from {} to {}",
             outage.began_after.format(TIME_FORMAT),
             ended.format(TIME_FORMAT)
         );
 
         let pool = &self.pools.operator;
+        if outage.has_rejected_webhooks || outage.alert.is_some() && outage.was_without_log {
+            let summary = format!("A gateway could not buffer all webhooks {period}");
+            store_unbuffered(pool, &outage.record, &summary).await?;
+        }
+
         if let Some(alert) = &outage.alert {
-            let summary = format!("{period}. The alert was: {}", outage.cause.summary);
+            let summary = format!(
+                "Database outage {period}. The alert was: {}",
+                outage.cause.summary
+            );
             store(pool, &outage.record, Some(alert), &summary).await
         } else if outage.has_rejected_webhooks {
-            let summary = format!("{period}, during which webhooks got 503");
+            let summary = format!("Database outage {period}, during which webhooks got 503");
             store_notice(pool, &outage.record, &summary).await
         } else {
             Ok(())
@@ -177,7 +190,9 @@ impl Monitor {
 
 /// Resolves an outage that earlier processes could not, because they were stopped during it, for example to change the
 /// database password. Call this before the process registers itself.
-pub async fn resolve_interrupted(pools: &Pools) -> sqlx::Result<()> {
+///
+/// If this process `has_alerted` about the outage too, it sends the resolution when it resolves its own alert.
+pub async fn resolve_interrupted(pools: &Pools, has_alerted: bool) -> sqlx::Result<()> {
     let last_seen =
         sql::stale_heartbeat(&mut *single(&pools.operator).await?, min_duration()).await?;
     let Some(last_seen) = last_seen else {
@@ -188,7 +203,12 @@ pub async fn resolve_interrupted(pools: &Pools) -> sqlx::Result<()> {
         last_seen.format(TIME_FORMAT),
         Utc::now().format(TIME_FORMAT)
     );
-    store(&pools.operator, &record(pools, last_seen), None, &summary).await
+    let record = record(pools, last_seen);
+    if has_alerted {
+        store_notice(&pools.operator, &record, &summary).await
+    } else {
+        store(&pools.operator, &record, None, &summary).await
+    }
 }
 
 /// Transaction: the notice, the alert and its resolution commit together.
@@ -219,6 +239,14 @@ async fn store_notice(pool: &PgPool, record: &Record, summary: &str) -> sqlx::Re
     let mut tx = begin(pool).await?;
     sql::lock(&mut tx).await?;
     sql::record_outage(&mut tx, record, summary).await?;
+    tx.commit().await
+}
+
+/// Transaction: the lock keeps several gateways from reporting the same outage.
+async fn store_unbuffered(pool: &PgPool, record: &Record, summary: &str) -> sqlx::Result<()> {
+    let mut tx = begin(pool).await?;
+    sql::lock(&mut tx).await?;
+    sql::record_unbuffered(&mut tx, record.opened_at, summary).await?;
     tx.commit().await
 }
 

@@ -102,6 +102,24 @@ pub(super) async fn record_outage(
         .await
 }
 
+/// Stores one notice for each outage in which any gateway did not buffer all webhooks. The caller holds the [`lock`].
+pub(super) async fn record_unbuffered(
+    tx: &mut PgConnection,
+    began: DateTime<Utc>,
+    summary: &str,
+) -> sqlx::Result<()> {
+    let about = began.format("intake %Y-%m-%d %H:%M:%S").to_string();
+    let query = "\
+         with expired as (delete from hookgate.notices where kind = $1 and seen_at < now() - interval '1 day')
+         insert into hookgate.notices (kind, about, detail)
+         select $1::text, $2::text, $3::text
+          where not exists (select from hookgate.notices where kind = $1 and seen_at > $4)
+             on conflict do nothing";
+    sql!(query, notices::UNBUFFERED, about.as_str(), summary, began)
+        .run(tx)
+        .await
+}
+
 /// The last heartbeat of any process, if it is older than `age`. A process that shuts down cleanly leaves none.
 pub(super) async fn stale_heartbeat(
     conn: &mut PgConnection,

@@ -76,9 +76,11 @@ fn to_finding(
         notices::UNWATCHED => {
             format!("Postgres started while no gateway was running, between {detail} and {at}")
         }
-        notices::EDITED | notices::OUTAGE | notices::API_VERSION | notices::EXPOSED => {
-            detail.clone()
-        }
+        notices::EDITED
+        | notices::OUTAGE
+        | notices::UNBUFFERED
+        | notices::API_VERSION
+        | notices::EXPOSED => detail.clone(),
         notices::ASSUMED => format!("{detail}, most recently at {at}"),
         notices::UNRESOLVED_TIE => {
             format!(

@@ -21,6 +21,7 @@ mod legacy_receipts;
 mod ordering;
 mod published;
 mod repaired;
+mod retries;
 mod returned;
 mod routing;
 mod rows;

@@ -1,20 +1,20 @@
-//! Implements the default, `intake.log = "auto"`: a local log that is used only for providers that never retry.
+//! Implements the default, `intake.log = "auto"`: a local log that is opened once a source needs it, and whose folder may
+//! be unusable without keeping the gateway from starting.
 //!
-//! For those providers, even a disk that is lost at the next deploy is better than a 503. Other providers, such as
-//! Stripe, get a 503 during an outage, because their own retries are safer than such a disk.
-//!
-//! The log is opened only once a source needs it. While it can't be opened, requests wait for the database instead.
+//! Nobody has promised that its disk outlasts the process, so most senders also get 503 (see `fallback.rs`). While the
+//! log can't be opened, the requests of providers that never retry wait for the database instead.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use hookgate_base::supervisor::Supervisor;
+use hookgate_config::builtin_source;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use super::counts::Counts;
-use super::{Folder, Local, LocalSpool, Settings};
+use super::{Fallback, Folder, Local, LocalSpool, Settings};
 use crate::arrival::Arrival;
 use crate::limits::body::Memory;
 use crate::record::recorder::{NotDurable, Recorded, Recorder};
@@ -41,7 +41,7 @@ pub(super) struct Opener {
 impl Opener {
     /// Returns `None` if no source needs the log.
     async fn open(&self, tasks: &mut Supervisor) -> Result<Option<LocalSpool>, String> {
-        if self.sources.all_retry() {
+        if !self.sources.receives_webhooks() {
             return Ok(None);
         }
 
@@ -92,7 +92,7 @@ impl AutoSpool {
             Ok(None) => {}
             Err(why) => tracing::warn!(
                 folder = %opener.folder.path.display(), why,
-                "intake.no_folder: during a database outage, webhooks can only wait for as long as their provider allows"
+                "intake.no_folder: webhooks can't be buffered during a database outage"
             ),
         }
 
@@ -108,28 +108,34 @@ impl AutoSpool {
         auto
     }
 
-    /// Records a request. If that fails and its provider never retries, the request goes to the log. Without an open
-    /// log, the write is retried for as long as the provider waits.
+    /// Records a request. If that fails, the request goes to the log. Without an open log, the write is retried for as
+    /// long as the provider waits, unless the provider retries itself.
     pub(super) async fn record_or_spool(
         &self,
         recorder: &Recorder,
         arrival: Box<Arrival>,
         memory: Memory,
+        fallback: Fallback,
     ) -> Result<Recorded, NotDurable> {
+        // An interaction must not fail because the log is still draining. Alerts wait in the database, which is safer.
+        let is_interaction = fallback == Fallback::Reject && arrival.expects_retry();
+        if is_interaction || &*arrival.source == builtin_source::SOURCE {
+            return recorder.record(arrival, memory).await;
+        }
+
         let Opener {
             sources,
             folder,
             settings,
             ..
         } = &self.opener;
+        if let Some(spool) = self.spool.get().filter(|_| !folder.ownership.is_foreign()) {
+            return Box::pin(spool.record_or_spool(recorder, arrival, memory, fallback)).await;
+        }
+
         let Some(provider_timeout) = sources.timeout_if_never_retried(&arrival.source) else {
             return recorder.record(arrival, memory).await;
         };
-
-        if let Some(spool) = self.spool.get().filter(|_| !folder.ownership.is_foreign()) {
-            return Box::pin(spool.record_or_spool(recorder, arrival, memory)).await;
-        }
-
         let limit = provider_timeout
             .saturating_sub(NETWORK_TIME)
             .max(settings.timeout);

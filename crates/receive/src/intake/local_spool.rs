@@ -11,7 +11,7 @@ use super::append::Appender;
 use super::counts::{Counts, SpoolReason};
 use super::drain::Drain;
 use super::transfer::Transfer;
-use super::{Folder, HandlerNeeds, Local, LogError, Settings, health_check, spooled};
+use super::{Fallback, Folder, Local, LogError, Settings, health_check, spooled};
 use crate::arrival::Arrival;
 use crate::limits::body::Memory;
 use crate::record::recorder::{NotDurable, Recorded, Recorder};
@@ -87,6 +87,7 @@ impl LocalSpool {
         recorder: &Recorder,
         mut arrival: Box<Arrival>,
         memory: Memory,
+        fallback: Fallback,
     ) -> Result<Recorded, NotDurable> {
         let start = Instant::now();
         self.counts
@@ -94,17 +95,13 @@ impl LocalSpool {
             .await;
         arrival.set_response_deadline(start.elapsed() + self.settings.timeout);
 
-        // If a handler must produce the response, the request can't wait in the log. The sender gets a 503 instead.
-        let needs_response = HandlerNeeds::new(&mut arrival, &self.writer).response;
         if self.counts.must_spool(&arrival.source) {
-            return if needs_response {
-                Err(NotDurable::Busy)
-            } else {
-                self.append(arrival, memory, SpoolReason::Order).await
-            };
+            return self
+                .append(arrival, memory, SpoolReason::Order, fallback)
+                .await;
         }
 
-        if needs_response {
+        if fallback == Fallback::Reject {
             return recorder.record(arrival, memory).await;
         }
         // Keep a copy for the intake log, in case the database write fails or times out. If that write commits after
@@ -121,7 +118,7 @@ impl LocalSpool {
             // Another request has already found the database unreachable, so don't wait for this write to time out.
             () = self.counts.wait_until_unreachable() => SpoolReason::DatabaseUnavailable,
         };
-        self.append(copy, copy_memory, why).await
+        self.append(copy, copy_memory, why, fallback).await
     }
 
     async fn append(
@@ -129,7 +126,11 @@ impl LocalSpool {
         mut arrival: Box<Arrival>,
         memory: Memory,
         why: SpoolReason,
+        fallback: Fallback,
     ) -> Result<Recorded, NotDurable> {
+        if !fallback.may_buffer(|| self.counts.status()) {
+            return Err(NotDurable::Busy);
+        }
         arrival.set_response_time(self.writer.clock.reserve(arrival.events()));
         let entry = arrival.to_entry(&self.writer.data_keys);
         if !self.counts.reserve(&entry, why) {

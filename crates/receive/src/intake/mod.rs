@@ -2,8 +2,8 @@
 //! while the database is unavailable. To *spool* a request is to append it to that log.
 //!
 //! A response with the status `spooled` guarantees that the request is durable in the log. When the database is back,
-//! the request is recorded under the delivery id from that response. Some providers never retry, so without the log a
-//! 503 would lose their events.
+//! the request is recorded under the delivery id from that response. A webhook that gets 503 is in the log too, because
+//! its sender may not retry. `fallback.rs` chooses between the two.
 //!
 //! Order: if request A was answered before request B began, A is recorded first. So while a local log has entries of a
 //! source, all new requests for that source go through the log too. `bucket/` keeps that promise across gateways.
@@ -16,6 +16,7 @@ mod auto;
 pub mod bucket;
 mod counts;
 mod drain;
+mod fallback;
 mod health_check;
 mod leftover;
 mod local;
@@ -42,6 +43,7 @@ use crate::sources::Sources;
 use auto::AutoSpool;
 use bucket::BucketSpool;
 use counts::SpoolReason;
+use fallback::{Circumstances, Fallback};
 use local_spool::LocalSpool;
 use occupancy::Kind;
 use transfer::Transfer;
@@ -103,7 +105,7 @@ impl Settings {
 /// The requirements of a request's handlers that limit the use of the log.
 #[derive(Debug, Clone, Copy)]
 struct HandlerNeeds {
-    /// A handler must produce the response, so the request can't wait in a log.
+    /// A handler must produce the response.
     response: bool,
     /// The source has ordered handlers, or its handlers are not known yet.
     order: bool,
@@ -214,29 +216,65 @@ impl Intake {
         self.recorder.record(arrival, memory).await
     }
 
-    /// Notes that a webhook got 503, so that `status` can report the outage.
-    pub(crate) fn record_rejection(&self) {
-        self.recorder.record_rejection();
-    }
-
     /// Records a request, or appends it to the log if the database does not record it.
     pub(crate) async fn record_or_spool(
         &self,
         arrival: Box<Arrival>,
         memory: Memory,
     ) -> Result<Recorded, NotDurable> {
-        match &self.spool {
+        let outcome = match &self.spool {
             None => self.recorder.record(arrival, memory).await,
-            Some(Spool::Local(spool)) => {
-                spool.record_or_spool(&self.recorder, arrival, memory).await
-            }
-            Some(Spool::Auto(spool)) => {
-                spool.record_or_spool(&self.recorder, arrival, memory).await
-            }
-            Some(Spool::Bucket(spool)) => {
-                spool.record_or_spool(&self.recorder, arrival, memory).await
-            }
+            Some(spool) => spool.record_or_spool(&self.recorder, arrival, memory).await,
+        };
+
+        if outcome.is_err() {
+            // Once the log knows of an outage, it rejects requests without a write that could fail.
+            let is_database_away = self
+                .occupancy()
+                .is_some_and(|log| log.status().database_away);
+            self.recorder.record_rejection(is_database_away);
         }
+        outcome
+    }
+}
+
+impl Spool {
+    async fn record_or_spool(
+        &self,
+        recorder: &Recorder,
+        mut arrival: Box<Arrival>,
+        memory: Memory,
+    ) -> Result<Recorded, NotDurable> {
+        let needs = HandlerNeeds::new(&mut arrival, recorder.writer());
+        let circumstances = Circumstances {
+            prefers_retry: matches!(self, Self::Auto(_)) && arrival.expects_retry(),
+            is_retry_recognised: arrival.is_retry_recognised(),
+            needs_response: needs.response,
+            is_user_waiting: arrival.is_user_waiting(),
+        };
+        let fallback = circumstances.fallback();
+
+        let mut recorded = match self {
+            Self::Local(spool) => {
+                spool
+                    .record_or_spool(recorder, arrival, memory, fallback)
+                    .await?
+            }
+            Self::Auto(spool) => {
+                spool
+                    .record_or_spool(recorder, arrival, memory, fallback)
+                    .await?
+            }
+            Self::Bucket(spool) => {
+                spool
+                    .record_or_spool(recorder, arrival, memory, fallback, needs.order)
+                    .await?
+            }
+        };
+        if recorded.status == Status::Spooled && fallback == Fallback::BufferAndReject {
+            recorded.status = Status::SpooledUnacknowledged;
+        }
+        Ok(recorded)
     }
 }
 

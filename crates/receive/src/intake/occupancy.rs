@@ -41,15 +41,33 @@ pub struct LogStatus {
     pub sources: BTreeMap<String, Part>,
 }
 
+impl LogStatus {
+    /// Whether the log still takes webhooks that get 503. They and their retries may fill only half of it, so that the
+    /// rest is left for those of which it has the only copy.
+    pub fn has_room_for_unacknowledged(&self) -> bool {
+        self.bytes < self.limit / 2
+    }
+}
+
 impl Occupancy {
     /// False while `intake.log = "auto"` needs no log, or can't open it.
     pub fn is_open(&self) -> bool {
         !matches!(&self.0, Kind::Auto(counts) if counts.get().is_none())
     }
 
-    /// Whether the log is also for the providers that retry.
-    pub fn is_for_all_sources(&self) -> bool {
-        !matches!(self.0, Kind::Auto(_))
+    /// Whether providers that retry get 503 although their webhooks are buffered.
+    pub fn asks_for_retries(&self) -> bool {
+        matches!(self.0, Kind::Auto(_))
+    }
+
+    /// Whether a webhook would be buffered now. A log that is almost full already rejects the larger ones.
+    pub fn accepts_requests(&self) -> bool {
+        let status = self.status();
+        let has_room = match self.asks_for_retries() {
+            true => status.has_room_for_unacknowledged(),
+            false => status.bytes < status.limit / 10 * 9,
+        };
+        has_room && self.is_open() && self.append_fault().is_none()
     }
 
     /// Returns a snapshot of the intake log's state for operators.

@@ -24,7 +24,7 @@ pub struct Recording {
     cause: Mutex<Option<(Instant, String)>>,
     /// When a write last succeeded.
     worked_at: Mutex<Option<Instant>>,
-    /// When a webhook last got 503 because of the database.
+    /// When a webhook was last neither stored nor buffered because of the database.
     rejected_at: Mutex<Option<Instant>>,
     is_in_outage: AtomicBool,
     /// Tells whether recording would fail because no standby can confirm commits.
@@ -62,11 +62,9 @@ impl Recording {
         locked(&self.cause).as_ref().map(|(_, cause)| cause.clone())
     }
 
-    /// Notes that a webhook was neither stored nor buffered, if a database problem is the reason.
+    /// Notes that a webhook was neither stored nor buffered, because of a database problem.
     pub(crate) fn record_rejection(&self) {
-        if self.is_failing() {
-            *locked(&self.rejected_at) = Some(Instant::now());
-        }
+        *locked(&self.rejected_at) = Some(Instant::now());
     }
 
     /// Returns the time of the last such rejection since the previous call. A successful write does not clear it.

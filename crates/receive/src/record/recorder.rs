@@ -64,9 +64,16 @@ impl Recorder {
         arrival.size() >= self.min_large_bytes
     }
 
-    /// Tells the health checks that a webhook got 503.
-    pub(crate) fn record_rejection(&self) {
-        self.writer.recording.record_rejection();
+    pub(crate) fn writer(&self) -> &Writer {
+        &self.writer
+    }
+
+    /// Tells the health checks that a webhook was neither stored nor buffered, if a database problem is the reason.
+    pub(crate) fn record_rejection(&self, is_database_away: bool) {
+        let recording = &self.writer.recording;
+        if is_database_away || recording.is_failing() {
+            recording.record_rejection();
+        }
     }
 
     /// Queues an arrival and waits until it is durable or the timeout has passed.

@@ -10,9 +10,9 @@ use crate::arrival::{Arrival, RawRequest, Verification};
 use crate::limits::body::Memory;
 use crate::observe::request_spans::Spans;
 use crate::request::{Handled, SourceRequest};
-use crate::response;
 use crate::response::from_handler;
 use crate::response::slack_modal;
+use crate::response::{self, Status};
 use crate::serve::ClientConnection;
 use crate::{Ingest, command};
 
@@ -68,9 +68,11 @@ impl Ingest {
         spans.recorded(&recorded);
 
         let Ok(recorded) = recorded else {
-            self.intake.record_rejection();
             return Handled::new(response::retry_later(), "not_durable");
         };
+        if recorded.status == Status::SpooledUnacknowledged {
+            return Handled::new(response::retry_later(), recorded.status.as_str());
+        }
 
         let response = if is_slack_modal && !source.has_custom_reply {
             Box::pin(self.respond_to_modal(request, &recorded)).await

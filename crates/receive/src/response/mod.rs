@@ -35,6 +35,8 @@ pub enum Status {
     Requeued,
     /// The request is in the intake log. Its final status is known once it is recorded.
     Spooled,
+    /// The request is in the intake log, but its sender gets 503.
+    SpooledUnacknowledged,
 }
 
 impl Status {
@@ -47,6 +49,7 @@ impl Status {
             Self::Conflict => "conflict",
             Self::Requeued => "requeued",
             Self::Spooled => "spooled",
+            Self::SpooledUnacknowledged => "spooled_unacknowledged",
         }
     }
 }

@@ -95,13 +95,13 @@ impl Sources {
             .collect()
     }
 
-    /// Whether every provider retries a webhook that has failed.
-    pub(crate) fn all_retry(&self) -> bool {
+    /// Whether any source takes webhooks, and not commands.
+    pub(crate) fn receives_webhooks(&self) -> bool {
         let table = self.table.load();
         table
             .providers
             .values()
-            .all(|provider| provider.resends_automatically)
+            .any(|provider| !provider.takes_commands())
     }
 
     /// How long the source's provider waits for a response, if it never retries.

@@ -3,7 +3,7 @@
 use ring::hmac;
 use serde_json::{Value, json};
 
-pub(super) const PROVIDERS: [&str; 5] = [
+pub(crate) const PROVIDERS: [&str; 5] = [
     "dropbox-sign",
     "exact-online",
     "mailgun",
@@ -13,7 +13,7 @@ pub(super) const PROVIDERS: [&str; 5] = [
 
 /// A request's target and body.
 pub(crate) struct Signed {
-    pub(super) target: String,
+    pub(crate) target: String,
     pub(crate) body: String,
 }
 

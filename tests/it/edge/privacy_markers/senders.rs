@@ -13,7 +13,7 @@ use super::gateway::Environment;
 use super::markers::Markers;
 use crate::delivery::order::embedded_signatures;
 
-const PUBLIC_URL: &str = "https://hooks.example.com";
+pub(crate) const PUBLIC_URL: &str = "https://hooks.example.com";
 
 /// These are verified with the provider's public key, so neither the request nor the signature involves a shared secret.
 const WITHOUT_SECRET: [&str; 4] = ["AppStore", "Ebay", "PayPal", "Sns"];
@@ -107,19 +107,33 @@ fn sender(
 /// The provider's first sample, authenticated with `secret`.
 pub(crate) fn webhook(provider: &Provider, path: &str, secret: &str) -> Option<Webhook> {
     let event = provider.samples.first().map_or("a.b", |it| it.event);
+    webhook_of_type(provider, event, path, secret)
+}
+
+/// The provider's sample of this event type, authenticated with `secret`.
+pub(crate) fn webhook_of_type(
+    provider: &Provider,
+    event: &str,
+    path: &str,
+    secret: &str,
+) -> Option<Webhook> {
     let url = format!("{PUBLIC_URL}{path}");
     let spec = SampleSpec {
         token: Some(secret),
         ..SampleSpec::new(provider, event, "event1", &url)
     };
     let (headers, sample) = unsigned(&spec).ok()?;
-    let embedded =
-        |body: &str| embedded_signatures::sign(provider.name, secret, spec.id, path, body).body;
+    let embedded = |body: &str| {
+        let signed = embedded_signatures::sign(provider.name, secret, spec.id, path, body);
+        (signed.target, signed.body)
+    };
 
-    let body = match provider.scheme {
-        Scheme::AdyenItems => adyen_items(secret),
-        Scheme::DropboxSign => embedded(&String::from_utf8_lossy(&sample)),
+    let (target, body) = match provider.scheme {
+        Scheme::AdyenItems => (path.to_owned(), adyen_items(secret)),
         Scheme::VonageSms => embedded("messageId=1&status=delivered"),
+        _ if embedded_signatures::PROVIDERS.contains(&provider.name) => {
+            embedded(&String::from_utf8_lossy(&sample))
+        }
         _ => {
             let signed = signed_as_written(&spec, &Secret::new(secret).unwrap()).ok()?;
             return Some(Webhook {
@@ -130,7 +144,7 @@ pub(crate) fn webhook(provider: &Provider, path: &str, secret: &str) -> Option<W
         }
     };
     Some(Webhook {
-        target: path.to_owned(),
+        target,
         headers: headers
             .iter()
             .filter(|(name, _)| *name == "content-type")

@@ -202,9 +202,9 @@ fn each_contradiction_names_both_settings() {
             ],
         ),
         (
-            "[intake]\noverload = true".into(),
+            "[intake]\nlog = 'off'\noverload = true".into(),
             Error,
-            &["`intake.overload` is on and `intake.log` is \"auto\" or \"off\""],
+            &["`intake.overload` is on and `intake.log` is \"off\""],
         ),
         (
             "[server]\nkeep_alive = \"0s\"".into(),

@@ -38,7 +38,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::counts::SpoolReason;
 use super::transfer::Transfer;
-use super::{HandlerNeeds, LogError, Settings, spooled};
+use super::{Fallback, LogError, Settings, spooled};
 use crate::arrival::Arrival;
 use crate::limits::body::Memory;
 use crate::record::recorder::{NotDurable, Recorded, Recorder};
@@ -178,10 +178,12 @@ impl BucketSpool {
         recorder: &Recorder,
         mut arrival: Box<Arrival>,
         memory: Memory,
+        fallback: Fallback,
+        order: bool,
     ) -> AppendResult {
         let began = Instant::now();
         arrival.set_response_deadline(self.settings.timeout);
-        let HandlerNeeds { response, order } = HandlerNeeds::new(&mut arrival, &self.writer);
+        let may_buffer = fallback.may_buffer(|| self.log.status());
 
         // Nothing can be recorded until startup is complete, so the request must not wait for the drain.
         if !self.writer.startup.is_complete() {
@@ -189,13 +191,12 @@ impl BucketSpool {
         }
 
         let route = match order {
-            _ if self.log.is_database_unavailable() && !response => Route::Bucket,
+            _ if self.log.is_database_unavailable() && may_buffer => Route::Bucket,
             true => self.log.route(began).await,
             false => Route::Direct,
         };
 
-        // If a handler must produce the response, the request can't wait in the log.
-        if response && route == Route::Bucket {
+        if !may_buffer && route == Route::Bucket {
             return Err(NotDurable::Busy);
         }
 
@@ -209,7 +210,7 @@ impl BucketSpool {
         // A direct write that times out may still commit, and must then get the same position in the order as its copy
         // in the bucket. That position depends on when the sender gets its response (see `arrival/late.rs`), which
         // would be about `MARGIN` after the timeout.
-        if route != Route::Bucket && !response && !is_large {
+        if route != Route::Bucket && may_buffer && !is_large {
             arrival.set_response_deadline(
                 self.settings
                     .timeout
@@ -217,7 +218,7 @@ impl BucketSpool {
             );
         }
 
-        let copy = (!response).then(|| (arrival.clone(), Arc::clone(&memory)));
+        let copy = may_buffer.then(|| (arrival.clone(), Arc::clone(&memory)));
         // The direct write starts only when this future is first polled.
         let mut direct = pin!(async {
             // Counted beforehand, because the write may commit even if nobody waits for its outcome.

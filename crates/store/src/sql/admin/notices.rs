@@ -28,6 +28,8 @@ pub const UNFINISHED: &str = "lane.unfinished";
 pub const UPGRADED: &str = "proxy.upgraded";
 /// A gateway could not write to the database. The detail says when and why.
 pub const OUTAGE: &str = "database.outage";
+/// During such an outage, a gateway did not buffer all webhooks. The detail says when.
+pub const UNBUFFERED: &str = "intake.unbuffered";
 /// A source's webhooks have a new API version. The detail names both versions and the fields that disappeared.
 pub const API_VERSION: &str = "source.api_version";
 /// Public roles can use a table. The detail names the table, and the statement that closes it.
