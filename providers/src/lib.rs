@@ -81,7 +81,7 @@ pub use object::Payload;
 pub use object::{Object, Objects};
 pub use overrides::{OneOrMore, OverrideError, Overrides};
 pub use place::{Placed, Places, place};
-pub use provider::{Acknowledgement, Coverage, Events, IdNames, Provider, TypeSign};
+pub use provider::{Acknowledgement, Coverage, Events, IdNames, Provider, RetryPeriod, TypeSign};
 pub use record::{Record, Stage};
 pub use reject::Reject;
 pub use request::{Headers, Repeated, Request};

@@ -66,7 +66,11 @@ pub struct Provider {
     pub refusal: Acknowledgement,
     /// How long the provider waits for a response.
     pub ack_deadline: Duration,
-    /// How long after an event the provider may send it again, automatically or on request.
+    /// How long the provider is sure to retry a webhook that got no response. If this is `None`, any downtime is
+    /// reported, because it may have lost webhooks.
+    pub retry_period: Option<RetryPeriod>,
+    /// An upper bound on how long after an event the provider may send it again, automatically or on request. Receipts
+    /// must be kept for that long.
     pub retry_horizon: Duration,
     /// Whether the provider retries a failed delivery by itself.
     pub resends_automatically: bool,
@@ -80,6 +84,35 @@ pub struct Provider {
     pub quirks: &'static str,
     /// Realistic events, for the simulator and tests.
     pub samples: &'static [Sample],
+}
+
+/// The documented time from a webhook's first attempt to its last automatic retry, with default settings in production.
+///
+/// If the time depends on the event type or on chance, this is the shortest one. A provider that never retries some of
+/// its webhooks has none. Interactive requests don't count, because their user sees the error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RetryPeriod {
+    /// The length of the period.
+    pub duration: Duration,
+    /// The URL of the page that documents it.
+    pub docs: &'static str,
+}
+
+impl RetryPeriod {
+    pub(crate) const fn minutes(minutes: u64, docs: &'static str) -> Self {
+        Self {
+            duration: Duration::from_mins(minutes),
+            docs,
+        }
+    }
+
+    pub(crate) const fn hours(hours: u64, docs: &'static str) -> Self {
+        Self::minutes(hours * 60, docs)
+    }
+
+    pub(crate) const fn days(days: u64, docs: &'static str) -> Self {
+        Self::hours(days * 24, docs)
+    }
 }
 
 /// A value in the body that only events of certain types have.
@@ -196,6 +229,7 @@ impl Provider {
             body: None,
         },
         ack_deadline: Duration::from_secs(10),
+        retry_period: None,
         retry_horizon: Duration::from_secs(3 * 86_400),
         resends_automatically: true,
         redelivery_keeps_id: true,

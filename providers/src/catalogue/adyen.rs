@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Join, Json, Root};
 use crate::scheme::{KeyForm, Scheme, Signed};
-use crate::{Coverage, Events, IdNames, Provider, Sample};
+use crate::{Coverage, Events, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "adyen",
@@ -63,6 +63,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     events: Events::Each("/notificationItems"),
     volatile: &["/NotificationRequestItem/additionalData"],
+    retry_period: Some(RetryPeriod::days(
+        30,
+        "https://docs.adyen.com/development-resources/webhooks/troubleshoot",
+    )),
     retry_horizon: Duration::from_secs(30 * 86_400),
     covers: Coverage {
         body: false,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::Json;
 use crate::scheme::Scheme;
-use crate::{IdNames, Provider, Sample};
+use crate::{IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "app-store",
@@ -32,6 +32,10 @@ pub(super) const PROVIDER: Provider = Provider {
         "/data/renewalInfo/signedDate",
         "/appData/signedAppTransactionInfo",
     ],
+    retry_period: Some(RetryPeriod::hours(
+        157,
+        "https://developer.apple.com/documentation/appstoreservernotifications/responding-to-app-store-server-notifications",
+    )),
     retry_horizon: Duration::from_secs(7 * 86_400),
     quirks: "The secret names your app: `BUNDLE_ID:APPLE_ID` for production, or `BUNDLE_ID:sandbox` for the sandbox. \
              Give a source both to accept both. Apple's root certificate is built in, and revocation is not checked. \

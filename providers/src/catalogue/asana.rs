@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Scheme, Signed};
-use crate::{Coverage, Events, Provider, Sample};
+use crate::{Coverage, Events, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "asana",
@@ -65,6 +65,10 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Offered(Header("x-hook-secret")),
         answer: Answer::Header("x-hook-secret"),
     }],
+    retry_period: Some(RetryPeriod::hours(
+        24,
+        "https://developers.asana.com/docs/webhooks-guide",
+    )),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage {
         body: true,

@@ -22,7 +22,7 @@ use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::Json;
 use crate::pinned::Hosts;
 use crate::scheme::Scheme;
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "aws-sns",
@@ -49,6 +49,10 @@ pub(super) const PROVIDER: Provider = Provider {
         },
     ],
     ack_deadline: Duration::from_secs(15),
+    retry_period: Some(RetryPeriod::minutes(
+        1,
+        "https://docs.aws.amazon.com/sns/latest/dg/sns-message-delivery-retries.html",
+    )),
     retry_horizon: Duration::from_secs(3600),
     covers: Coverage {
         body: true,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::locate::Locate::{Join, Json, Lit};
 use crate::scheme::standard_webhooks::SharedSecret;
 use crate::scheme::{Scheme, StandardWebhooks};
-use crate::{Coverage, IdNames, Locate, Provider, Sample};
+use crate::{Coverage, IdNames, Locate, Provider, RetryPeriod, Sample};
 
 /// Most events have a `type` and an `id`. Those of channels, price lists and metafields name the type in the id's field,
 /// as in the captures at <https://github.com/hookdeck/webhook-samples/tree/main/providers/bigcommerce>.
@@ -41,6 +41,10 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/scope")],
     ordering_key: ORDERING_KEY,
     version: &[Json("/created_at")],
+    retry_period: Some(RetryPeriod::hours(
+        48,
+        "https://developer.bigcommerce.com/docs/integrations/webhooks",
+    )),
     retry_horizon: Duration::from_secs(49 * 3_600),
     covers: Coverage {
         body: true,

@@ -19,7 +19,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Form, Query};
 use crate::scheme::{Hash, KeyForm, Listing, Part, Scheme, Signed};
-use crate::{Coverage, Locate, Provider, Sample};
+use crate::{Coverage, Locate, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "braintree",
@@ -40,6 +40,10 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::NamedMac(Query("bt_challenge")),
     }],
     ack_deadline: Duration::from_secs(30),
+    retry_period: Some(RetryPeriod::hours(
+        24,
+        "https://developer.paypal.com/braintree/docs/guides/webhooks/parse",
+    )),
     retry_horizon: Duration::from_secs(86_400),
     // <https://developer.paypal.com/braintree/docs/guides/webhooks/parse>
     reply: super::ANY_2XX,

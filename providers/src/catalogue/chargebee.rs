@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Join, Json, Lit};
 use crate::scheme::Scheme;
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "chargebee",
@@ -37,6 +37,10 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/occurred_at"),
     ],
     volatile: &["/webhook_status", "/webhooks"],
+    retry_period: Some(RetryPeriod::hours(
+        79,
+        "https://apidocs.chargebee.com/docs/api/events",
+    )),
     retry_horizon: Duration::from_secs(79 * 3_600),
     covers: Coverage {
         body: false,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Signed};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "checkout-com",
@@ -18,6 +18,10 @@ pub(super) const PROVIDER: Provider = Provider {
     // The events of a 3-D Secure authentication have only its session's id.
     ordering_key: &[Json("/data/id"), Json("/data/session_id")],
     version: &[Json("/created_on")],
+    retry_period: Some(RetryPeriod::hours(
+        30,
+        "https://www.checkout.com/docs/developer-resources/webhooks",
+    )),
     retry_horizon: Duration::from_secs(2 * 86_400),
     // <https://www.checkout.com/docs/developer-resources/webhooks>
     reply: super::ANY_2XX,

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use crate::locate::Locate::Json;
-use crate::{Provider, Sample};
+use crate::{Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "clerk",
@@ -20,6 +20,7 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/updated_at"), Json("/timestamp")],
+    retry_period: Some(RetryPeriod::hours(27, "https://docs.svix.com/retries")),
     retry_horizon: Duration::from_secs(2 * 86_400),
     quirks: "Clerk sends its webhooks through Svix, a webhook delivery service.",
     samples: &[

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "customerio",
@@ -29,6 +29,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/delivery_id"), Json("/data/customer_id")],
     version: &[Json("/timestamp")],
     ack_deadline: Duration::from_secs(4),
+    retry_period: Some(RetryPeriod::days(
+        7,
+        "https://docs.customer.io/integrations/data-out/connections/reporting-webhooks/",
+    )),
     retry_horizon: Duration::from_secs(7 * 86_400),
     covers: Coverage {
         body: true,

@@ -16,7 +16,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Encoding, Part, PublicKey, Scheme, Signed, Timestamp};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Acknowledgement, Coverage, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "discord",
@@ -63,6 +63,10 @@ pub(super) const PROVIDER: Provider = Provider {
         body: Some(("text/plain", "")),
     },
     ack_deadline: Duration::from_secs(3),
+    retry_period: Some(RetryPeriod::minutes(
+        10,
+        "https://docs.discord.com/developers/events/webhook-events",
+    )),
     retry_horizon: Duration::from_secs(600),
     covers: Coverage {
         body: true,

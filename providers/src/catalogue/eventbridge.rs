@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Token};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "eventbridge",
@@ -21,6 +21,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/resources/0")],
     version: &[Json("/time")],
     ack_deadline: Duration::from_secs(5),
+    retry_period: Some(RetryPeriod::hours(
+        24,
+        "https://docs.aws.amazon.com/eventbridge/latest/userguide/eb-api-destinations.html",
+    )),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage {
         body: false,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Join, Json, Query};
 use crate::scheme::{Scheme, Token};
-use crate::{Coverage, Events, Provider, Sample};
+use crate::{Coverage, Events, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "graph",
@@ -37,6 +37,10 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Text(Query("validationToken")),
     }],
     ack_deadline: Duration::from_secs(3),
+    retry_period: Some(RetryPeriod::hours(
+        4,
+        "https://learn.microsoft.com/en-us/graph/change-notifications-delivery-webhooks",
+    )),
     retry_horizon: Duration::from_secs(4 * 3_600),
     // <https://learn.microsoft.com/en-us/graph/change-notifications-delivery-webhooks>
     reply: super::ANY_2XX,

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Algorithm, Hash, Part, Scheme, Signed, Timestamp};
-use crate::{Coverage, Events, Provider, Sample};
+use crate::{Coverage, Events, Provider, RetryPeriod, Sample};
 
 const OLD: &str = "x-hubspot-signature";
 const V3: Signed = Signed::base64(Header("x-hubspot-signature-v3"))
@@ -88,6 +88,10 @@ pub(super) const PROVIDER: Provider = Provider {
     events: Events::Each(""),
     volatile: &["/attemptNumber"],
     ack_deadline: Duration::from_secs(5),
+    retry_period: Some(RetryPeriod::hours(
+        24,
+        "https://developers.hubspot.com/docs/api-reference/latest/error-handling",
+    )),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage {
         body: true,

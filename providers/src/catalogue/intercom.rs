@@ -16,7 +16,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Hash, Scheme, Signed};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "intercom",
@@ -52,6 +52,10 @@ pub(super) const PROVIDER: Provider = Provider {
         },
     ],
     ack_deadline: Duration::from_secs(5),
+    retry_period: Some(RetryPeriod::minutes(
+        1,
+        "https://developers.intercom.com/docs/references/webhooks/webhook-models",
+    )),
     retry_horizon: Duration::from_secs(2 * 3_600),
     covers: Coverage {
         body: true,

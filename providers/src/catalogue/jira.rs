@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Before, Header, Json};
 use crate::scheme::{Scheme, Signed};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "jira",
@@ -28,6 +28,10 @@ pub(super) const PROVIDER: Provider = Provider {
         Before("/comment/", &Json("/comment/self")),
     ],
     version: &[Json("/timestamp")],
+    retry_period: Some(RetryPeriod::minutes(
+        25,
+        "https://developer.atlassian.com/cloud/jira/platform/webhooks/",
+    )),
     retry_horizon: Duration::from_secs(2 * 3_600),
     covers: Coverage {
         body: true,

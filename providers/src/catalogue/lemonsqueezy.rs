@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Scheme, Signed};
-use crate::{Coverage, Provider, Sample};
+use crate::{Coverage, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "lemonsqueezy",
@@ -29,6 +29,10 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/meta/event_name")],
     ordering_key: &[Join("/", &[Json("/data/type"), Json("/data/id")])],
     version: &[Json("/data/attributes/updated_at")],
+    retry_period: Some(RetryPeriod::minutes(
+        2,
+        "https://github.com/hookdeck/webhook-skills/blob/main/skills/lemon-squeezy-webhooks/references/overview.md",
+    )),
     retry_horizon: Duration::from_secs(3_600),
     covers: Coverage {
         body: true,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Scheme, Signed, Timestamp};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "linear",
@@ -31,6 +31,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Json("/data/updatedAt")],
     ack_deadline: Duration::from_secs(5),
+    retry_period: Some(RetryPeriod::hours(
+        7,
+        "https://linear.app/developers/webhooks",
+    )),
     covers: Coverage {
         body: true,
         id: false,

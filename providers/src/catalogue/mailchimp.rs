@@ -18,7 +18,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Form, Join, Pair, Query};
 use crate::scheme::{Part, Scheme, Signed, Timestamp, Token};
-use crate::{Coverage, Provider, Sample};
+use crate::{Coverage, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "mailchimp",
@@ -84,6 +84,10 @@ pub(super) const PROVIDER: Provider = Provider {
             answer: Answer::Empty,
         },
     ],
+    retry_period: Some(RetryPeriod::minutes(
+        75,
+        "https://mailchimp.com/developer/marketing/guides/sync-audience-data-webhooks/",
+    )),
     retry_horizon: Duration::from_secs(75 * 60),
     covers: Coverage {
         body: false,

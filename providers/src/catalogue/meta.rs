@@ -18,7 +18,7 @@ use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Condition::OneOf;
 use crate::locate::Locate::{self, Header, If, IfPresent, Join, Json, Query};
 use crate::scheme::{Scheme, Signed};
-use crate::{Coverage, Events, Provider, Sample};
+use crate::{Coverage, Events, Provider, RetryPeriod, Sample};
 
 const BUSINESS_NUMBER: Locate = Json("/changes/0/value/metadata/phone_number_id");
 
@@ -121,6 +121,10 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Token(Query("hub.verify_token")),
         answer: Answer::Text(Query("hub.challenge")),
     }],
+    retry_period: Some(RetryPeriod::hours(
+        36,
+        "https://developers.facebook.com/docs/graph-api/webhooks/getting-started",
+    )),
     retry_horizon: Duration::from_secs(7 * 86_400),
     max_body: Some(3 * 1024 * 1024),
     covers: Coverage {

@@ -11,7 +11,7 @@ use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::Json;
 use crate::scheme::jwt::TokenPlace;
 use crate::scheme::{Jwt, Scheme};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "monday",
@@ -35,6 +35,10 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Json("challenge", Json("/challenge")),
     }],
     ack_deadline: Duration::from_secs(3 * 60),
+    retry_period: Some(RetryPeriod::minutes(
+        30,
+        "https://developer.monday.com/api-reference/reference/webhooks",
+    )),
     retry_horizon: Duration::from_secs(3_600),
     covers: Coverage {
         body: false,

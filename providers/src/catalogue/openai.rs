@@ -4,7 +4,7 @@
 use crate::locate::Locate::Json;
 use crate::scheme::standard_webhooks::SharedSecret;
 use crate::scheme::{Scheme, StandardWebhooks};
-use crate::{Provider, Sample};
+use crate::{Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "openai",
@@ -16,6 +16,10 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/created_at")],
     // <https://platform.openai.com/docs/guides/webhooks>
     reply: super::ANY_2XX,
+    retry_period: Some(RetryPeriod::hours(
+        72,
+        "https://platform.openai.com/docs/guides/webhooks",
+    )),
     quirks: "If the secret starts with `whsec_`, hookgate decodes it from base64. Otherwise, hookgate uses it as plain \
              text. OpenAI retries for up to 72 hours.",
     samples: &[Sample {

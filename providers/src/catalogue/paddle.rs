@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Json, Pair};
 use crate::scheme::{Listing, Part, Scheme, Signed, Timestamp};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "paddle",
@@ -34,6 +34,10 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/occurred_at")],
     volatile: &["/notification_id"],
     ack_deadline: Duration::from_secs(5),
+    retry_period: Some(RetryPeriod::days(
+        2,
+        "https://developer.paddle.com/webhooks/about/respond-to-webhooks",
+    )),
     covers: Coverage {
         body: true,
         id: true,

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Json, Pair};
 use crate::scheme::{Encoding, Scheme, Signed};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "pagerduty",
@@ -32,6 +32,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/event/data/incident/id"), Json("/event/data/id")],
     version: &[Json("/event/occurred_at")],
     ack_deadline: Duration::from_secs(5),
+    retry_period: Some(RetryPeriod::hours(
+        48,
+        "https://developer.pagerduty.com/docs/webhook-behavior",
+    )),
     retry_horizon: Duration::from_secs(2 * 86_400),
     max_body: Some(256 * 1024),
     // <https://developer.pagerduty.com/docs/webhook-behavior>

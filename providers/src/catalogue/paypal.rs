@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::Json;
 use crate::scheme::Scheme;
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "paypal",
@@ -30,6 +30,10 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/resource/invoice/id"),
     ],
     version: &[Json("/resource/update_time"), Json("/create_time")],
+    retry_period: Some(RetryPeriod::days(
+        3,
+        "https://developer.paypal.com/api/rest/webhooks/",
+    )),
     retry_horizon: Duration::from_secs(259200),
     // <https://developer.paypal.com/api/rest/webhooks/>
     reply: super::ANY_2XX,

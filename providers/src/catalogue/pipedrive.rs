@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Join, Json};
 use crate::scheme::Scheme;
-use crate::{Coverage, Provider, Sample};
+use crate::{Coverage, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "pipedrive",
@@ -28,6 +28,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Json("/meta/timestamp")],
     volatile: &["/meta/attempt", "/retry"],
+    retry_period: Some(RetryPeriod::minutes(
+        3,
+        "https://pipedrive.readme.io/docs/guide-for-webhooks-v2",
+    )),
     retry_horizon: Duration::from_secs(60 * 60),
     covers: Coverage {
         body: false,

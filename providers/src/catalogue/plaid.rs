@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::locate::Locate::{Join, Json};
 use crate::scheme::jwt::{JwtAlgorithm, Signer, TokenPlace};
 use crate::scheme::{Encoding, Jwt, Scheme};
-use crate::{Coverage, Provider, Sample};
+use crate::{Coverage, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "plaid",
@@ -28,6 +28,10 @@ pub(super) const PROVIDER: Provider = Provider {
     }),
     event_type: &[Join(".", &[Json("/webhook_type"), Json("/webhook_code")])],
     ordering_key: &[Json("/item_id")],
+    retry_period: Some(RetryPeriod::hours(
+        24,
+        "https://plaid.com/docs/api/webhooks/",
+    )),
     retry_horizon: Duration::from_secs(86400),
     covers: Coverage {
         body: true,

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{IfPresent, Join, Json};
 use crate::scheme::Scheme;
-use crate::{Coverage, Locate, Provider, Sample};
+use crate::{Coverage, Locate, Provider, RetryPeriod, Sample};
 
 const INBOUND: Locate = IfPresent("/FromFull", "Inbound");
 
@@ -30,6 +30,10 @@ pub(super) const PROVIDER: Provider = Provider {
     test_ids: &["883953f4-6105-42a2-a16a-77a8eac79483"],
     event_type: &[Json("/RecordType"), INBOUND],
     ordering_key: &[Json("/MessageID"), Json("/Email")],
+    retry_period: Some(RetryPeriod::minutes(
+        50,
+        "https://github.com/hookdeck/webhook-skills/blob/main/skills/postmark-webhooks/references/setup.md",
+    )),
     retry_horizon: Duration::from_secs(11 * 3_600),
     covers: Coverage {
         body: false,
@@ -37,9 +41,9 @@ pub(super) const PROVIDER: Provider = Provider {
         event_type: false,
         time: false,
     },
-    quirks: "Only a 200 response counts as success. Postmark retries up to 10 times in 11 hours, but a 403 response \
-             stops the retries at once. Requests are not signed. For incoming email, Postmark sends no event type, so \
-             hookgate uses the type `Inbound`.",
+    quirks: "Only a 200 response counts as success. Postmark retries incoming email for 11 hours, and other \
+             events for about 50 minutes. A 403 response stops the retries at once. Requests are not signed. For \
+             incoming email, Postmark sends no event type, so hookgate uses the type `Inbound`.",
     samples: &[
         Sample {
             event: "Delivery",

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Signed};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "razorpay",
@@ -28,6 +28,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Json("/created_at")],
     ack_deadline: Duration::from_secs(5),
+    retry_period: Some(RetryPeriod::hours(
+        24,
+        "https://razorpay.com/docs/webhooks/best-practices/",
+    )),
     retry_horizon: Duration::from_secs(15 * 86_400),
     // <https://razorpay.com/docs/webhooks/best-practices/>
     reply: super::ANY_2XX,

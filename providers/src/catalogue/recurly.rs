@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Listing, Part, Scheme, Signed, Timestamp};
-use crate::{Coverage, Provider, Sample};
+use crate::{Coverage, Provider, RetryPeriod, Sample};
 
 const MILLISECONDS: Timestamp = Timestamp::milliseconds(Header("recurly-signature"));
 
@@ -36,6 +36,10 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Join(".", &[Json("/object_type"), Json("/event_type")])],
     ordering_key: &[Join("/", &[Json("/object_type"), Json("/id")])],
     version: &[Json("/event_time")],
+    retry_period: Some(RetryPeriod::hours(
+        72,
+        "https://docs.recurly.com/recurly-subscriptions/docs/automatic-retries",
+    )),
     retry_horizon: Duration::from_secs(75 * 3_600),
     covers: Coverage {
         body: true,

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::locate::Locate::Json;
-use crate::{Provider, Sample};
+use crate::{Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "resend",
@@ -17,6 +17,10 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/email_id")],
     version: &[Json("/created_at")],
+    retry_period: Some(RetryPeriod::hours(
+        27,
+        "https://resend.com/docs/webhooks/retries-and-replays",
+    )),
     retry_horizon: Duration::from_secs(2 * 86_400),
     quirks: "Resend sends its webhooks through the service Svix, so header names can start with `svix-` instead of \
              `webhook-`. hookgate accepts both.",

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Json, Pair};
 use crate::scheme::{Part, Scheme, Signed, Timestamp, Token};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 const HEADER: &str = "x-revenuecat-webhook-signature";
 const SIGNATURE: Signed = Signed::hex(Pair(HEADER, "v1"))
@@ -34,6 +34,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Json("/event/event_timestamp_ms")],
     ack_deadline: Duration::from_secs(60),
+    retry_period: Some(RetryPeriod::minutes(
+        155,
+        "https://www.revenuecat.com/docs/integrations/webhooks",
+    )),
     covers: Coverage {
         body: true,
         id: true,

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Part, PublicKey, Scheme, Signed, Timestamp};
-use crate::{Coverage, Events, IdNames, Provider, Sample};
+use crate::{Coverage, Events, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "sendgrid",
@@ -39,6 +39,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/sg_message_id")],
     version: &[Json("/timestamp")],
     events: Events::Each(""),
+    retry_period: Some(RetryPeriod::hours(
+        24,
+        "https://www.twilio.com/docs/sendgrid/for-developers/tracking-events/getting-started-event-webhook",
+    )),
     retry_horizon: Duration::from_secs(86_400),
     // <https://docs.sendgrid.com/for-developers/tracking-events/troubleshooting>
     reply: super::ANY_2XX,

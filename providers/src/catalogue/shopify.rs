@@ -20,7 +20,7 @@ use std::time::Duration;
 use crate::locate::Condition::Begins;
 use crate::locate::Locate::{Family, If, Join, Json, Lit};
 use crate::scheme::{Scheme, Signed};
-use crate::{Coverage, IdNames, Provider, Sample, TypeSign};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample, TypeSign};
 
 /// The key that `admin_graphql_api_id` would give. A deletion has only `id`, and `include_fields` may leave no more:
 /// <https://shopify.dev/docs/api/webhooks>
@@ -84,6 +84,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Family("triggered-at"), Json("/updated_at")],
     ack_deadline: Duration::from_secs(5),
+    retry_period: Some(RetryPeriod::hours(
+        4,
+        "https://shopify.dev/changelog/updates-to-webhook-retry-mechanism",
+    )),
     retry_horizon: Duration::from_secs(4 * 3_600),
     // <https://shopify.dev/docs/apps/build/webhooks/subscribe/https>
     reply: super::ANY_2XX,

@@ -20,7 +20,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Form, Header, Join, Json};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};
-use crate::{Acknowledgement, Coverage, IdNames, Provider, Sample};
+use crate::{Acknowledgement, Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "slack",
@@ -83,6 +83,10 @@ pub(super) const PROVIDER: Provider = Provider {
     },
     ack_deadline: Duration::from_secs(3),
     // With its Delayed Events option, Slack makes three quick retries and then retries hourly for 24 hours.
+    retry_period: Some(RetryPeriod::minutes(
+        5,
+        "https://docs.slack.dev/apis/events-api/",
+    )),
     retry_horizon: Duration::from_secs(25 * 3_600),
     covers: Coverage {
         body: true,

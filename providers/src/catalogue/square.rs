@@ -15,7 +15,7 @@
 use crate::locate::Condition::OneOf;
 use crate::locate::Locate::{Header, If, Join, Json, Lit};
 use crate::scheme::{Part, Scheme, Signed};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "square",
@@ -79,6 +79,10 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/created_at")],
     // <https://developer.squareup.com/docs/webhooks/troubleshooting>
     reply: super::ANY_2XX,
+    retry_period: Some(RetryPeriod::hours(
+        24,
+        "https://developer.squareup.com/docs/webhooks/troubleshooting",
+    )),
     covers: Coverage {
         body: true,
         id: true,
@@ -86,7 +90,7 @@ pub(super) const PROVIDER: Provider = Provider {
         time: false,
     },
     quirks: "The signature covers the request's URL. So the URL that you register with Square must exactly match the \
-             source's public URL. Square retries for up to three days. A retry has the same value in the JSON field \
+             source's public URL. Square retries for 24 hours. A retry has the same value in the JSON field \
              `event_id`.",
     samples: &[
         Sample {

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Join, Json, Pair};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 const HEADER: &str = "stripe-signature";
 
@@ -46,6 +46,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/created")],
     // Stripe retries automatically for three days. Users can resend an event for 15 days from the Dashboard, and for 30
     // days with the Stripe CLI.
+    retry_period: Some(RetryPeriod::days(3, "https://docs.stripe.com/webhooks")),
     retry_horizon: Duration::from_secs(30 * 86_400),
     // <https://docs.stripe.com/webhooks>
     reply: super::ANY_2XX,

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use crate::locate::Locate::Json;
-use crate::{Provider, Sample};
+use crate::{Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "svix",
@@ -19,6 +19,7 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/timestamp")],
+    retry_period: Some(RetryPeriod::hours(27, "https://docs.svix.com/retries")),
     retry_horizon: Duration::from_secs(2 * 86_400),
     // <https://docs.svix.com/receiving/introduction>
     reply: super::ANY_2XX,

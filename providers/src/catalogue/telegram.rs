@@ -12,7 +12,7 @@
 
 use crate::locate::Locate::{Header, IfPresent, Json};
 use crate::scheme::{Scheme, Token};
-use crate::{Coverage, Provider, Sample};
+use crate::{Coverage, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "telegram",
@@ -69,6 +69,10 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/business_message/date"),
         Json("/edited_business_message/edit_date"),
     ],
+    retry_period: Some(RetryPeriod::hours(
+        24,
+        "https://core.telegram.org/bots/api#getting-updates",
+    )),
     covers: Coverage {
         body: false,
         id: false,

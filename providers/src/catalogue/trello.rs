@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Hash, Part, Scheme, Signed};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "trello",
@@ -30,6 +30,10 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Nothing,
         answer: Answer::Empty,
     }],
+    retry_period: Some(RetryPeriod::minutes(
+        3,
+        "https://developer.atlassian.com/cloud/trello/guides/rest-api/webhooks/",
+    )),
     retry_horizon: Duration::from_secs(3_600),
     covers: Coverage {
         body: true,

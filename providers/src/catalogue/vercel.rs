@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Hash, Scheme, Signed};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "vercel",
@@ -22,6 +22,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/payload/deployment/id"), Json("/payload/project/id")],
     version: &[Json("/createdAt")],
     ack_deadline: Duration::from_secs(30),
+    retry_period: Some(RetryPeriod::hours(
+        24,
+        "https://vercel.com/docs/webhooks/webhooks-api",
+    )),
     retry_horizon: Duration::from_secs(24 * 3_600),
     // <https://vercel.com/docs/webhooks/webhooks-api>
     reply: super::ANY_2XX,

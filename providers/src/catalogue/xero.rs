@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Join, Json, Root};
 use crate::scheme::{Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Events, Provider, Sample};
+use crate::{Acknowledgement, Coverage, Events, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "xero",
@@ -47,6 +47,10 @@ pub(super) const PROVIDER: Provider = Provider {
         body: Some(("", "")),
     },
     ack_deadline: Duration::from_secs(5),
+    retry_period: Some(RetryPeriod::hours(
+        24,
+        "https://developer.xero.com/documentation/guides/webhooks/overview/",
+    )),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage {
         body: true,

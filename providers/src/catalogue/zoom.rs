@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Member, Proof, When};
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Encoding, Part, Scheme, Signed, Timestamp};
-use crate::{Coverage, Provider, Sample};
+use crate::{Coverage, Provider, RetryPeriod, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "zoom",
@@ -74,6 +74,10 @@ pub(super) const PROVIDER: Provider = Provider {
         ]),
     }],
     ack_deadline: Duration::from_secs(3),
+    retry_period: Some(RetryPeriod::minutes(
+        60,
+        "https://developers.zoom.us/blog/webhook-delays",
+    )),
     retry_horizon: Duration::from_secs(2 * 3_600),
     covers: Coverage {
         body: true,

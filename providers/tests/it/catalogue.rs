@@ -124,6 +124,22 @@ fn module_doc(name: &str) -> String {
 }
 
 #[test]
+fn a_retry_period_has_a_link_and_ends_before_receipts_may_expire() {
+    for provider in ALL {
+        let Some(period) = provider.retry_period else {
+            continue;
+        };
+        assert!(period.docs.starts_with("https://"), "{}", provider.name);
+        assert!(provider.resends_automatically, "{}", provider.name);
+        assert!(
+            period.duration <= provider.retry_horizon,
+            "{}",
+            provider.name
+        );
+    }
+}
+
+#[test]
 fn providers_md_matches_the_catalogue() {
     let written =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/PROVIDERS.md"))

@@ -38,6 +38,10 @@ pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
         ),
         ("may resend for", resends(provider)),
     ];
+    if let Some(period) = provider.retry_period {
+        let duration = show_duration(period.duration);
+        facts.push(("retries for", format!("{duration} ({})", period.docs)));
+    }
     if let Some(bytes) = provider.max_body {
         facts.push(("largest body", show_size(bytes)));
     }

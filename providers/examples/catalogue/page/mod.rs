@@ -509,19 +509,23 @@ fn sender(provider: &Provider) -> &'static str {
 
 fn retries(provider: &Provider) -> String {
     let (sender, window) = (sender(provider), span(provider.retry_horizon));
-    let (retries, resent) = if provider.resends_automatically {
-        ("retries", "An event may be sent again")
-    } else {
-        ("does not retry", "An event may still be resent manually")
+    let retries = match provider.retry_period {
+        Some(period) => format!(
+            "The provider [retries for {}]({}).",
+            span(period.duration),
+            period.docs
+        ),
+        None if provider.resends_automatically => {
+            format!("hookgate does not know for how long {sender} retries.")
+        }
+        None => format!("hookgate assumes that {sender} does not retry automatically."),
     };
     let id = match (provider.delivery_id, provider.redelivery_keeps_id) {
         ([], _) => "",
         (_, true) => " A resent event keeps its delivery id.",
         (_, false) => " A resent event may get a new delivery id.",
     };
-    format!(
-        "hookgate assumes that {sender} {retries} failed deliveries automatically. {resent} for up to {window}.{id}"
-    )
+    format!("{retries} hookgate expects duplicates for up to {window}.{id}")
 }
 
 /// Joins items as in "a, b and c".
