@@ -2,6 +2,7 @@
 //! and retention limits. They have the form in which the database stores the active ones, for comparison.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -33,6 +34,10 @@ pub struct FileSettings {
     pub(super) roles: BTreeSet<ProcessRole>,
     /// The value of `intake.log`.
     pub(super) intake_log: &'static str,
+    /// The value of `intake.folder`.
+    pub(super) intake_folder: PathBuf,
+    /// The sources that have a `repair` table. Default reconciliation does not count, because it may not work.
+    pub(super) sources_with_repair: BTreeSet<String>,
     /// The ids under which the uses of the sources' secrets are stored.
     pub(super) secret_usage_ids: Vec<i32>,
     pub(super) limits: Limits,
@@ -63,6 +68,13 @@ impl FileSettings {
             fingerprint: config.fingerprint(),
             roles: config.server.roles.clone(),
             intake_log: intake_log(config),
+            intake_folder: config.intake.folder.clone(),
+            sources_with_repair: config
+                .sources
+                .values()
+                .filter(|source| source.repair.is_some())
+                .map(|source| source.name.to_string())
+                .collect(),
             secret_usage_ids: secret_usage_ids(config),
             limits: limits(config),
             sources: config.sources.values().map(source_row).collect(),
@@ -148,7 +160,7 @@ fn source_row(source: &SourceSettings) -> SourceRow {
         retention: source.retention.as_str().to_owned(),
         on_conflict: on_conflict.to_owned(),
         weight: i16::try_from(source.weight).unwrap_or(i16::MAX),
-        has_repair: source.repair.is_some(),
+        has_repair: source.reconciliation().is_some(),
         is_template: source.template,
     }
 }

@@ -22,7 +22,8 @@ use hookgate_store::poller::Poller;
 use hookgate_store::sql::config::configuration::Limits;
 use hookgate_store::sql::config::history::{self, skip_rules};
 use hookgate_store::sql::config::processes::{self, ProcessRow};
-use hookgate_store::sql::config::{registry, source_gaps};
+use hookgate_store::sql::config::registry;
+use hookgate_store::sql::config::source_gaps::Reporter;
 use hookgate_store::sql::search::Stamp;
 use sqlx::PgPool;
 use tokio::sync::{Mutex, MutexGuard, Notify};
@@ -116,10 +117,12 @@ impl OwnProcess {
         pool: PgPool,
         file: FileSettings,
         address: Option<SocketAddr>,
+        is_socket_inherited: bool,
         can_reload: bool,
     ) -> Self {
+        let id = Uuid::now_v7();
         Self {
-            id: Uuid::now_v7(),
+            id,
             pool,
             address,
             takes_reloads: can_reload && file.runs(ProcessRole::Operator),
@@ -127,7 +130,7 @@ impl OwnProcess {
             retention_changed: Arc::default(),
             other_guards: Arc::default(),
             logs: OnceLock::new(),
-            listening: Listening::default(),
+            listening: Listening::new(id, &file, is_socket_inherited),
             state: Mutex::new(FileState {
                 file,
                 compared: None,
@@ -148,8 +151,11 @@ impl OwnProcess {
 
     /// Compares the file with the active configuration, stores the result, and logs what is new in it.
     pub async fn refresh(&self, state: &mut FileState) -> sqlx::Result<FileStatus> {
+        let (file, reporter) = (&state.file, self.reporter());
+        self.listening
+            .report(&self.pool, &reporter, Some(file))
+            .await?;
         let mut conn = single(&self.pool).await?;
-        let file = &state.file;
 
         // Read the generation first. If it changes during the comparison, the next poll compares again.
         let generation = registry::generation(&mut conn).await?;
@@ -165,12 +171,9 @@ impl OwnProcess {
 
         let row = ProcessRow {
             id: self.id,
-            host: rustix::system::uname()
-                .nodename()
-                .to_string_lossy()
-                .into_owned(),
+            host: reporter.host,
             pid: std::process::id().into(),
-            address: self.address.map(|address| address.to_string()),
+            address: reporter.address,
             roles: file.roles.iter().map(ToString::to_string).collect(),
             release: file.release,
             fingerprint: file.fingerprint.clone(),
@@ -195,9 +198,6 @@ impl OwnProcess {
         revisions.extend(found.orders);
         let mut config_hashes = revert::config_hashes(file);
         config_hashes.extend(revisions.iter().map(|revision| revision.config_hash));
-        self.listening
-            .resume(&mut conn, Some(file), self.logs.get())
-            .await?;
         processes::upsert(
             &mut conn,
             &row,
@@ -241,6 +241,17 @@ impl OwnProcess {
             .map(|_| (Arc::clone(&state.file.providers), contested))
     }
 
+    fn reporter(&self) -> Reporter {
+        Reporter {
+            id: self.id,
+            host: rustix::system::uname()
+                .nodename()
+                .to_string_lossy()
+                .into_owned(),
+            address: self.address.map(|address| address.to_string()),
+        }
+    }
+
     fn holds_requests(&self) -> bool {
         self.logs.get().is_none_or(Logs::may_hold_requests)
     }
@@ -267,6 +278,10 @@ impl OwnProcess {
         });
         tasks.spawn_after_startup("process_heartbeat", &state, |(own, poller)| {
             own.send_heartbeats(poller)
+        });
+        tasks.spawn("listening", self, |own| async move {
+            let logs = own.logs.get().cloned().unwrap_or_default();
+            own.listening.watch_log(&logs).await
         });
     }
 
@@ -326,16 +341,6 @@ impl OwnProcess {
     }
 
     async fn heartbeat(&self, poller: &Poller) -> sqlx::Result<()> {
-        if self.listening.was_silent() {
-            let resume = query(&self.pool, async |conn| {
-                self.listening.resume(conn, None, self.logs.get()).await
-            });
-            if let Err(error) = with_poll_timeout(resume).await {
-                self.lock().await.orphaned = OrphanedParts::default();
-                return Err(error);
-            }
-        }
-
         let heartbeat = poller.piggyback_or_run(&self.pool, || {
             processes::heartbeat_statement(
                 self.id,
@@ -349,9 +354,14 @@ impl OwnProcess {
         // A failure begins the count anew, because the other processes may not have reached the database either.
         let before = std::mem::take(&mut state.orphaned);
         let was_reverted: Option<bool> = reverted?;
-        self.listening.record_heartbeat();
+        if was_reverted.is_some() {
+            self.listening.record_heartbeat();
+        }
+        if self.listening.has_unreported_period() {
+            state.compared = None;
+        }
         match was_reverted {
-            // The row of this process is gone. The next comparison stores it again.
+            // The row of this process is gone or outdated. The next comparison reports any gap, and stores the row again.
             None => state.compared = None,
             Some(true) => {
                 with_timeout(
@@ -419,10 +429,17 @@ impl OwnProcess {
         Ok(())
     }
 
+    /// Notes that this process accepts no more webhooks.
+    pub fn stop_listening(&self) {
+        self.listening.stop();
+    }
+
     /// Tells the database that this process has ended.
     pub async fn leave(&self) -> sqlx::Result<()> {
+        self.listening
+            .report(&self.pool, &self.reporter(), None)
+            .await?;
         query(&self.pool, async |conn| {
-            source_gaps::save_heartbeats(conn).await?;
             processes::leave(conn, self.id).await
         })
         .await

@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 
 use chrono::{TimeDelta, Utc};
 use hookgate_config::findings::kinds;
+use hookgate_receive::rejected::log::UnquarantinedRequest;
 use hookgate_store::database::{
     read_row, single, with_poll_timeout, without_release_checks, without_rows,
 };
 use hookgate_store::sql::config::processes::RUNNING;
+use hookgate_store::sql::config::source_gaps;
 use hookgate_store::sql::queue::scan_cache::{QUEUE_VERSION, ScanCache};
 use hookgate_store::sql::queue::{unserved, workers};
 use hookgate_store::sql::search::MAX_EXAMINED_ROWS;
@@ -54,7 +56,7 @@ struct Inputs {
     backlog_hash: Option<i64>,
     has_failed_or_held_jobs: bool,
     local_findings: Vec<Finding>,
-    unquarantined_requests: Vec<(String, &'static str)>,
+    unquarantined_requests: Vec<UnquarantinedRequest>,
 }
 
 /// The result of `changes.sql`.
@@ -86,6 +88,7 @@ impl ChangeDetector {
             for_alerts = purpose == Purpose::Alerts,
             for_gauges = purpose == Purpose::Gauges,
             running = RUNNING,
+            expired_gap = source_gaps::EXPIRED,
             unserved_cutoff = unserved::cutoff_sql(),
             queue_version = QUEUE_VERSION,
             max_examined_rows = MAX_EXAMINED_ROWS,

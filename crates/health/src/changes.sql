@@ -77,7 +77,7 @@ select has_jobs, last_died_at is not null as has_dead_jobs, {queue_version} as q
                         from recent_deliveries, unnest(filtered) as f(id)) excluded
                group by subscription order by subscription),
         (select max(recorded_at) from hookgate.late_deliveries),
-        (select (count(*), max(until)) from hookgate.source_gaps),
+        (select (count(*), max(until), sum(until - since)) from hookgate.source_gaps where not ({expired_gap})),
         (select id from hookgate.refusals order by id desc limit 1),
         array(select source from hookgate.arrivals
                where last_at - first_at >= interval '7 days'

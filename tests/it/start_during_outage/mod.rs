@@ -121,7 +121,8 @@ async fn events_buffered_at_startup_stay_sealed_and_reach_every_handler_in_order
     }
     assert_eq!(get(&gateway, "intake").await["deliveries"], 2);
     for file in std::fs::read_dir(outage.folder.path()).unwrap() {
-        let bytes = std::fs::read(file.unwrap().path()).unwrap();
+        // A temporary file may be gone by now.
+        let bytes = std::fs::read(file.unwrap().path()).unwrap_or_default();
         assert!(!String::from_utf8_lossy(&bytes).contains(MARK));
     }
 

@@ -45,13 +45,18 @@ pub(super) async fn went_back(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
         .collect())
 }
 
-/// Reports the periods in which no gateway accepted a source's webhooks. `since` and `until` span all of a source's.
+/// Reports the periods in which no gateway accepted a source's webhooks. A source has one finding for its short gaps and
+/// one for the others. `since` and `until` span all of a finding's gaps.
 pub(super) async fn gaps(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |gaps: &[Gap]| {
         let (first, last) = (gaps.first()?, gaps.last()?);
+        let (kind, effect) = match last.is_short {
+            true => (&kinds::SOURCE_SHORT_GAP, "may not retry them"),
+            false => (&kinds::SOURCE_GAP, "may not retry for that long"),
+        };
         let [from, to] = [last.since, last.until].map(|at| at.0.format("%Y-%m-%d %H:%M:%S"));
         let mut summary = format!(
-            "No gateway accepted webhooks for source {} from {from} to {to} UTC, and its provider does not retry for that long",
+            "No gateway accepted webhooks for source {} from {from} to {to} UTC, and its provider {effect}",
             last.source
         );
         if gaps.len() > 1 {
@@ -59,14 +64,14 @@ pub(super) async fn gaps(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> 
             summary += &format!(". There were {} such gaps since {since} UTC", gaps.len());
         }
 
-        let finding = Finding::new(&kinds::SOURCE_GAP, &last.source, summary)
+        let finding = Finding::new(kind, &last.source, summary)
             .count(gaps.len() as i64)
             .detail(json!({ "since": first.since, "until": last.until }));
         Some(finding.recent_if(last.is_recent))
     };
     let gaps = source_gaps::all(conn).await?;
     Ok(gaps
-        .chunk_by(|a, b| a.source == b.source)
+        .chunk_by(|a, b| a.source == b.source && a.is_short == b.is_short)
         .filter_map(finding)
         .collect())
 }

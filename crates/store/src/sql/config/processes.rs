@@ -113,15 +113,17 @@ pub async fn upsert(
 }
 
 /// Notes that a process still runs, and the state of its intake log. Returns whether it [was overruled](overrule), or
-/// no row if it has none.
+/// no row if it has none or no longer counts as running. A late heartbeat would hide the [gap](super::source_gaps) before
+/// it, so such a process must report that and [`upsert`] its row.
 pub fn heartbeat_statement(
     id: Uuid,
     holds_requests: bool,
     intake_fault: Option<String>,
 ) -> Piggyback {
-    let query = "\
-         update hookgate.processes set seen_at = clock_timestamp(), holds_requests = $2, intake_fault = $3
-          where id = $1 returning is_overruled";
+    let query = format!(
+        "update hookgate.processes set seen_at = clock_timestamp(), holds_requests = $2, intake_fault = $3
+          where id = $1 and {RUNNING} returning is_overruled"
+    );
     Piggyback::new("process_heartbeat", query)
         .bind(id)
         .bind(holds_requests)
