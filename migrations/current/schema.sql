@@ -772,6 +772,7 @@ create table hookgate.sources (
   tenant_place jsonb,
   reads_tenants boolean not null default false,
   tenants_changed_at timestamptz,
+  refusals_dismissed_at timestamptz,
   constraint sources_pkey PRIMARY KEY (id),
   constraint sources_name_key UNIQUE (name),
   constraint sources_on_conflict_check CHECK (on_conflict = ANY (ARRAY['park'::text, 'process'::text, 'skip'::text])) NOT VALID,
@@ -1641,6 +1642,7 @@ create table hookgate.repair_sources (
   closed timestamptz[] not null default '{}'::timestamp with time zone[],
   paces jsonb not null default '{}'::jsonb,
   missed_at timestamptz,
+  is_default boolean not null default false,
   constraint repair_sources_pkey PRIMARY KEY (source),
   constraint repair_sources_source_fkey FOREIGN KEY (source) REFERENCES hookgate.sources(id)
 ) with (fillfactor=50);
