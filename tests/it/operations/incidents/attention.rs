@@ -37,7 +37,7 @@ fn hookgate() -> Command {
     command
 }
 
-/// Returns the exit code of `status --json`, and the kinds of its findings.
+/// Returns the exit code of `status --json`, and the kinds of its findings. Leaves out the notice that every restart gives.
 async fn status(gateway: &Running) -> (i32, BTreeSet<String>) {
     let output = hookgate()
         .args(["status", "--json", "--api", &api(gateway)])
@@ -50,6 +50,7 @@ async fn status(gateway: &Running) -> (i32, BTreeSet<String>) {
         .as_array()
         .into_iter()
         .flatten()
+        .filter(|found| found["kind"] != "source.short_gap")
         .map(|found| found["kind"].as_str().unwrap().into());
     (output.status.code().unwrap(), kinds.collect())
 }
