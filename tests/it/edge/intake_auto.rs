@@ -76,7 +76,7 @@ async fn webhooks_whose_retry_could_run_again_are_acknowledged() {
         ("own-id", r#"{"ticket":1,"state":"closed"}"#),
     ] {
         let webhook = Signed::new(source, "token", SECRET, Headers::new(), "", body.into());
-        assert_spooled(&webhook.send(address).await);
+        assert_eq!(webhook.send(address).await.outcome(), "spooled");
     }
 
     site.proxy.open();

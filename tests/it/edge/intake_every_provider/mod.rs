@@ -1,22 +1,20 @@
 //! Takes every provider in the catalogue through a database outage with default settings. Each has one sender that
 //! retries after 503 and one that doesn't, whatever the catalogue says.
 
+mod webhooks;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use futures_util::{StreamExt, stream};
 use hookgate::config::{Mode, Settings};
 use hookgate::{Context, HandlerError, Raw, on};
-use hookgate_base::interaction::is_interaction;
-use hookgate_providers::{ALL, Provider, Request, Scheme};
-use serde_json::{Value, json};
+use hookgate_providers::{ALL, Provider, Request};
+use serde_json::json;
 
 use super::intake::Site;
-use super::privacy_markers::senders::{PUBLIC_URL, Webhook, webhook_of_type};
-use crate::delivery::order::embedded_signatures;
-use crate::delivery::order::every_provider::secrets::secret_for;
+use super::privacy_markers::senders::{PUBLIC_URL, Webhook};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, gateway_builder, toml};
 use crate::support::operator::get;
@@ -37,12 +35,7 @@ impl Sender {
     fn new(provider: &'static Provider, retries: bool) -> Option<Self> {
         let prefix = if retries { "from-retrying" } else { "from" };
         let source = format!("{prefix}-{}", provider.name);
-        let path = format!("/in/{source}");
-        let (secret, webhook) = match provider.name {
-            "app-store" => test_vector("app_store.json", "app-store/renewal", path),
-            "paddle-classic" => test_vector("paddle_classic.json", "paddle-classic/-/valid", path),
-            _ => signed_sample(provider, &path)?,
-        };
+        let (secret, webhook) = webhooks::authentic(provider, &format!("/in/{source}"))?;
         Some(Self {
             provider,
             source,
@@ -77,42 +70,6 @@ impl Sender {
         let response = request.body(self.webhook.body.clone()).send().await;
         response.unwrap().status().as_u16()
     }
-}
-
-/// Returns a secret, and the provider's first sample that is no interaction.
-fn signed_sample(provider: &Provider, path: &str) -> Option<(String, Webhook)> {
-    let has_embedded_signature = embedded_signatures::PROVIDERS.contains(&provider.name)
-        || matches!(provider.scheme, Scheme::AdyenItems);
-    let secret = if has_embedded_signature {
-        "0123456789abcdef".repeat(4)
-    } else {
-        secret_for(provider, "right")?
-    };
-    let mut samples = provider.samples.iter();
-    let sample = samples.find(|it| !is_interaction(provider.name, &it.render("1", 0).1))?;
-    let webhook = webhook_of_type(provider, sample.event, path, &secret)?;
-    Some((secret, webhook))
-}
-
-/// Returns the key and the request of a test vector, for a provider whose signature the library can't make.
-fn test_vector(file: &str, id: &str, target: String) -> (String, Webhook) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("providers/tests/vectors");
-    let vectors: Vec<Value> =
-        serde_json::from_slice(&std::fs::read(folder.join(file)).unwrap()).unwrap();
-    let vector = vectors.iter().find(|vector| vector["id"] == id).unwrap();
-
-    let secret = vector["secret"]
-        .as_str()
-        .or(vector["key"]["public_key_pem"].as_str());
-    let content_type = vector["headers"]["Content-Type"]
-        .as_str()
-        .unwrap_or("application/json");
-    let webhook = Webhook {
-        target,
-        headers: [("content-type", content_type)].into_iter().collect(),
-        body: vector["body"].as_str().unwrap().into(),
-    };
-    (secret.unwrap().trim().to_owned(), webhook)
 }
 
 /// Sends each sender's webhook, and returns the senders that got 503.
