@@ -56,6 +56,7 @@ cfg_select! {
 use acceptance::AcceptedConfig;
 pub use endpoints::{Endpoint, EndpointError, EndpointFilter, EndpointSpec, Endpoints};
 use listeners::Listeners;
+pub(crate) use listeners::listen_at;
 use provided::Provided;
 pub use running::Running;
 
@@ -77,6 +78,10 @@ pub struct Builder {
     program: Program,
     state: SharedState,
     test_server: Option<TestServer>,
+    /// The socket at `server.ingest`, if the service manager keeps it open after the gateway has stopped.
+    pub(crate) kept_socket: Option<std::net::TcpListener>,
+    /// Whether `kept_socket` has been open since the previous process.
+    pub(crate) is_socket_inherited: bool,
 }
 
 impl Builder {
@@ -159,6 +164,11 @@ impl Builder {
     pub(crate) fn for_development(mut self) -> Self {
         self.program.is_for_development = true;
         self
+    }
+
+    /// False after [`Builder::without_listeners`].
+    pub(crate) fn opens_listeners(&self) -> bool {
+        !self.program.provided.server
     }
 
     /// The program's own handlers.
@@ -286,6 +296,8 @@ impl Builder {
             program,
             state,
             test_server,
+            kept_socket,
+            is_socket_inherited,
         } = self;
         let accepted = program.accept(or_defaults(settings)?)?;
         accepted.log_remarks();
@@ -297,8 +309,9 @@ impl Builder {
         let mut listeners = if program.provided.server {
             Listeners::default()
         } else {
-            Listeners::bind(&config.server)?
+            Listeners::bind(&config.server, kept_socket)?
         };
+        listeners.is_public_inherited = is_socket_inherited;
         listeners.bind_proxies(&config)?;
         let database = Box::pin(Database::prepare(
             &config.database,

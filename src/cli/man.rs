@@ -21,7 +21,7 @@ const HEAD: &str = concat!(
     "\" \"User Commands\"\n.ad l\n.nh\n.ds AD l\n.nr HY 0\n.ds Aq \\(aq\n.SH NAME\nhookgate \\- webhook gateway\n"
 );
 
-const ENVIRONMENT: [(&str, &str); 6] = [
+const ENVIRONMENT: [(&str, &str); 7] = [
     (
         "HOOKGATE_CONFIG",
         "The configuration file, unless --config names one.",
@@ -42,6 +42,10 @@ const ENVIRONMENT: [(&str, &str); 6] = [
     (
         "NOTIFY_SOCKET",
         "Where a gateway tells systemd that it is ready, reloads or stops.",
+    ),
+    (
+        "FDSTORE",
+        "If above 0, a gateway has systemd keep the socket of server.ingest open during a restart.",
     ),
 ];
 

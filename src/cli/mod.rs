@@ -12,6 +12,7 @@ mod feed;
 mod health;
 mod help;
 mod init;
+mod kept_socket;
 mod listen;
 mod man;
 mod mcp;
@@ -135,7 +136,8 @@ impl Builder {
     }
 
     /// Like [`Builder::run_cli`], but `--version` prints this text instead of the library's version.
-    pub fn run_cli_with_version(self, version: &'static str) -> ExitCode {
+    pub fn run_cli_with_version(mut self, version: &'static str) -> ExitCode {
+        self.kept_socket = kept_socket::take_passed();
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build();

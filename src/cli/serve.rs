@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{IsTerminal as _, stderr, stdin};
+use std::net::TcpListener;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -15,7 +16,7 @@ use tokio::signal::unix::{Signal, SignalKind};
 
 use super::saved::Watched;
 use super::service_manager::ServiceManager;
-use super::{dev, watch};
+use super::{dev, kept_socket, watch};
 use crate::gateway::{Builder, Running};
 
 /// Stop signals within this time count as one. A wrapper such as `npx` passes on a ctrl-C that the terminal has already
@@ -54,7 +55,7 @@ pub(super) async fn run(
 /// files are applied when they are saved, and each event gets a line.
 pub(super) async fn run_until_signal(
     invocation: &Invocation,
-    builder: Builder,
+    mut builder: Builder,
     read: impl Fn() -> Result<Settings, ConfigError> + Send + Sync + 'static,
     watched: Option<Watched>,
 ) -> Result<Exit, Failure> {
@@ -100,10 +101,34 @@ pub(super) async fn run_until_signal(
     } else {
         refused
     };
+    builder.is_socket_inherited = builder
+        .kept_socket
+        .as_ref()
+        .is_some_and(|socket| socket.local_addr().ok() == config.server.public_listener());
+    let socket = if builder.opens_listeners() {
+        kept_socket::open(&manager, builder.kept_socket.take(), &config.server)
+            .await
+            .map_err(startup_failure)?
+    } else {
+        None
+    };
+    builder.kept_socket = socket
+        .as_ref()
+        .map(TcpListener::try_clone)
+        .transpose()
+        .map_err(|error| {
+            Failure::no(format!(
+                "can't duplicate the socket of `server.ingest`: {error}"
+            ))
+        })?;
     let running = tokio::select! {
         started = builder.settings(config).reload_settings_with(read).start() => started.map_err(startup_failure)?,
         () = Stop::listen()?.overdue() => return Err(Failure::no("stopped before the start was complete")),
     };
+    // Only now, so that a service that can't start holds no port.
+    if let Some(socket) = socket {
+        kept_socket::store(&manager, &socket);
+    }
     announce(invocation, &running);
     if is_dev {
         dev::print_wildcard_notes(&running);

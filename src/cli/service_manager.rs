@@ -1,12 +1,15 @@
-//! Tells systemd when a gateway is ready, reloads and stops:
+//! Tells systemd when a gateway is ready, reloads and stops, and which socket to keep for it:
 //! <https://www.freedesktop.org/software/systemd/man/latest/sd_notify.html>.
 
-use std::io;
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, BorrowedFd};
 #[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use sd_notify::NotifyState;
 
 use hookgate_base::with_causes;
@@ -20,6 +23,8 @@ const MAX_ERROR_CHARS: usize = 500;
 /// The service manager that started this process and waits for its notifications, if there is one.
 pub(super) struct ServiceManager<'a> {
     socket: Option<&'a str>,
+    /// How many file descriptors the manager keeps for this service.
+    store_size: u32,
 }
 
 impl<'a> ServiceManager<'a> {
@@ -28,11 +33,28 @@ impl<'a> ServiceManager<'a> {
             socket: invocation
                 .variable("NOTIFY_SOCKET")
                 .filter(|socket| !socket.is_empty()),
+            store_size: invocation
+                .variable("FDSTORE")
+                .and_then(|size| size.parse().ok())
+                .unwrap_or(0),
         }
     }
 
     pub(super) fn is_present(&self) -> bool {
         self.socket.is_some()
+    }
+
+    /// Whether the manager keeps file descriptors while the service restarts.
+    pub(super) fn has_store(&self) -> bool {
+        self.is_present() && self.store_size > 0
+    }
+
+    pub(super) fn add_to_store(&self, name: &str, file: impl AsFd) {
+        self.send(&format!("FDSTORE=1\nFDNAME={name}\n"), Some(file.as_fd()));
+    }
+
+    pub(super) fn remove_from_store(&self, name: &str) {
+        self.send(&format!("FDSTOREREMOVE=1\nFDNAME={name}\n"), None);
     }
 
     pub(super) fn ready(&self) {
@@ -81,12 +103,16 @@ impl<'a> ServiceManager<'a> {
     }
 
     fn notify<'s>(&self, states: impl IntoIterator<Item = NotifyState<'s>>) {
-        let Some(socket) = self.socket else { return };
         let lines: Vec<String> = states
             .into_iter()
             .map(|state| format!("{state}\n"))
             .collect();
-        if let Err(error) = send(socket, &lines.concat()) {
+        self.send(&lines.concat(), None);
+    }
+
+    fn send(&self, message: &str, file: Option<BorrowedFd<'_>>) {
+        let Some(socket) = self.socket else { return };
+        if let Err(error) = send(socket, message, file) {
             tracing::warn!(%error, socket, "service.notify_failed: the service manager is not told; check NOTIFY_SOCKET");
         }
     }
@@ -102,7 +128,7 @@ fn one_line(error: &str) -> String {
 }
 
 /// Unlike `sd_notify::notify`, this reaches abstract sockets too.
-fn send(socket: &str, message: &str) -> io::Result<()> {
+fn send(socket: &str, message: &str, file: Option<BorrowedFd<'_>>) -> io::Result<()> {
     let address = match socket.split_at_checked(1) {
         Some(("/", _)) => SocketAddr::from_pathname(socket)?,
         #[cfg(target_os = "linux")]
@@ -115,5 +141,14 @@ fn send(socket: &str, message: &str) -> io::Result<()> {
     };
     let sender = UnixDatagram::unbound()?;
     sender.set_write_timeout(Some(TIME_LIMIT))?;
-    sender.send_to_addr(message.as_bytes(), &address).map(drop)
+    sender.connect_addr(&address)?;
+
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    if file.is_some() {
+        control.push(SendAncillaryMessage::ScmRights(file.as_slice()));
+    }
+    let message = [IoSlice::new(message.as_bytes())];
+    sendmsg(&sender, &message, &mut control, SendFlags::empty())?;
+    Ok(())
 }

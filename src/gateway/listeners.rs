@@ -17,6 +17,10 @@ const BACKLOG: u32 = 4096;
 pub(super) struct Listeners {
     /// At `server.ingest`. On a platform, every process has it.
     pub(super) public: Option<TcpListener>,
+    /// Whether `public` stays open after this process, so that connections wait for the next one.
+    pub(super) is_public_kept: bool,
+    /// Whether `public` has been open since the previous process, so that connections have waited for this one.
+    pub(super) is_public_inherited: bool,
     pub(super) operator: Option<TcpListener>,
     pub(super) health: Option<TcpListener>,
     pub(super) proxies: Vec<(Name, TcpListener)>,
@@ -32,23 +36,33 @@ impl Listeners {
             .ok()
     }
 
-    pub(super) fn bind(server: &ServerSettings) -> Result<Self, Error> {
+    /// Binds the ports. `kept` is a socket that already listens at `server.ingest`.
+    pub(super) fn bind(
+        server: &ServerSettings,
+        kept: Option<std::net::TcpListener>,
+    ) -> Result<Self, Error> {
         let bind = |setting: &str, address: Option<SocketAddr>| {
-            let Some(address) = address else {
-                return Ok(None);
-            };
-            let is_everywhere = server.platform && address.ip() == Ipv4Addr::UNSPECIFIED;
-            let listener = if is_everywhere {
-                listen_everywhere(address)
-            } else {
-                listen(address)
-            };
-            listener
-                .map(Some)
-                .map_err(|error| Error::listener(setting, address, error))
+            address
+                .map(|address| {
+                    listen_at(server, address)
+                        .map_err(|error| Error::listener(setting, address, error))
+                })
+                .transpose()
         };
+        let kept = kept
+            .map(|socket| {
+                socket.set_nonblocking(true)?;
+                TcpListener::from_std(socket)
+            })
+            .transpose()
+            .map_err(|error| Error::listener("server.ingest", server.ingest, error))?;
         Ok(Self {
-            public: bind("server.ingest", server.public_listener())?,
+            is_public_kept: kept.is_some(),
+            is_public_inherited: false,
+            public: match kept {
+                Some(kept) => Some(kept),
+                None => bind("server.ingest", server.public_listener())?,
+            },
             operator: bind("server.operator", server.operator_listener())?,
             health: bind("server.health", server.health)?,
             proxies: Vec::new(),
@@ -68,6 +82,15 @@ impl Listeners {
                 .push((name.clone(), listen(proxy.listen).map_err(refused)?));
         }
         Ok(())
+    }
+}
+
+/// Binds one of the addresses in `server`.
+pub(crate) fn listen_at(server: &ServerSettings, address: SocketAddr) -> io::Result<TcpListener> {
+    if server.platform && address.ip() == Ipv4Addr::UNSPECIFIED {
+        listen_everywhere(address)
+    } else {
+        listen(address)
     }
 }
 

@@ -168,6 +168,7 @@ pub(super) async fn start(
     let is_embedded = keep_embedded.is_some();
     let waits = !is_embedded && program.waits.unwrap_or(super::has_intake_log(&config));
     let mut running = Running::new(database, Startup::begin(), config.server.shutdown_grace);
+    running.is_socket_kept = listeners.is_public_kept;
     if let Some(keep) = keep_embedded {
         running
             .tasks
@@ -181,6 +182,7 @@ pub(super) async fn start(
         pools.operator.clone(),
         file,
         listeners.address(),
+        listeners.is_public_inherited,
         program.loader.is_some(),
     ));
 

@@ -39,7 +39,7 @@ pub(super) fn start(
             server.stall_timeout,
         ),
         keyed: TaskTracker::new(),
-        stop: running.stop_ingest.clone(),
+        stop: running.stop_proxies.clone(),
         active_guards: Arc::clone(&process.own.other_guards),
         ingest: ingest.clone(),
         listeners: tokio::sync::Semaphore::new(proxy::MAX_LATE_RESPONSES),

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
@@ -16,6 +17,10 @@ use super::parts::ProcessState;
 use super::running::Running;
 use crate::Error;
 
+/// How long requests in flight may delay a shutdown while new connections wait for the next process. That is enough to
+/// store a webhook, and leaves the restart most of the ten seconds for which GitHub waits.
+const GRACE_WHILE_CONNECTIONS_WAIT: Duration = Duration::from_secs(4);
+
 /// Starts the listener at `server.ingest`, which has the health checks too. On a platform, `operator` is the admin API.
 pub(super) fn start(
     process: &ProcessState,
@@ -25,7 +30,10 @@ pub(super) fn start(
     operator: Option<Router>,
     mut vitals: Vitals,
 ) -> Result<(), Error> {
-    let settings = process.config.server.clone();
+    let mut settings = process.config.server.clone();
+    if running.is_socket_kept {
+        settings.shutdown_grace = settings.shutdown_grace.min(GRACE_WHILE_CONNECTIONS_WAIT);
+    }
     let certificates = settings
         .tls
         .as_ref()

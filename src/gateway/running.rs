@@ -41,8 +41,12 @@ pub struct Running {
     pub(super) ingest_router: Option<Router>,
     pub(super) operator_router: Option<Router>,
     pub(super) stop_ingest: CancellationToken,
+    /// Cancelled with `stop_ingest` at the latest.
+    pub(super) stop_proxies: CancellationToken,
     pub(super) stop_worker: CancellationToken,
     pub(super) stop_operator: CancellationToken,
+    /// Whether the socket at `server.ingest` stays open for the next process.
+    pub(super) is_socket_kept: bool,
     pub(super) ingest: Option<JoinHandle<()>>,
     pub(super) operator: Option<JoinHandle<()>>,
     pub(super) proxies: Vec<(Name, SocketAddr, JoinHandle<()>)>,
@@ -72,9 +76,11 @@ impl Running {
             operator_addr: None,
             ingest_router: None,
             operator_router: None,
+            stop_proxies: stop_ingest.child_token(),
             stop_ingest,
             stop_worker,
             stop_operator,
+            is_socket_kept: false,
             ingest: None,
             operator: None,
             proxies: Vec::new(),
@@ -306,7 +312,20 @@ impl Running {
     /// - The operator listener, the database connections and hookgate's own Postgres stop. A local intake log is
     ///   closed, so that the next gateway can open it.
     pub async fn shutdown(mut self) {
+        let (worker, mut working) = self.worker.take().unzip();
+        // New connections would wait for the next process, and their senders give up sooner than a slow handler or
+        // proxied request ends. So webhooks are received until those have ended.
+        if self.is_socket_kept && self.startup.is_complete() {
+            self.stop_proxies.cancel();
+            self.stop_worker.cancel();
+            self.join_proxies().await;
+            join_role("worker", working.take()).await;
+        }
+
         self.stop_ingest.cancel();
+        if let Some(reload) = &self.reload {
+            reload.process.own.stop_listening();
+        }
         // A platform allows one grace period for everything. Its public port also holds the long polls of pull workers,
         // which end when the worker stops.
         if self.is_on_platform() {
@@ -314,12 +333,9 @@ impl Running {
         }
         drop(self.ingest_router.take());
         join_role("ingest", self.ingest.take()).await;
-        for (.., task) in std::mem::take(&mut self.proxies) {
-            join_role("proxy", Some(task)).await;
-        }
+        self.join_proxies().await;
 
         self.stop_worker.cancel();
-        let (worker, working) = self.worker.take().unzip();
         join_role("worker", working).await;
 
         self.stop_operator.cancel();
@@ -357,6 +373,12 @@ impl Running {
             self.deregister(worker, within).await;
         }
         self.database.close(self.grace).await;
+    }
+
+    async fn join_proxies(&mut self) {
+        for (.., task) in std::mem::take(&mut self.proxies) {
+            join_role("proxy", Some(task)).await;
+        }
     }
 
     /// Removes this process's rows and leases, so that other gateways need not wait for them to expire. Call this only

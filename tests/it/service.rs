@@ -1,5 +1,8 @@
 //! What packages and service managers ask of the program: its version, completions, manual page and notifications.
 
+#[cfg(target_os = "linux")]
+mod kept_socket;
+
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};

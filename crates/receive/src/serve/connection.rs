@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -35,6 +36,8 @@ use super::tls::Certificates;
 const MAX_HEADERS: usize = 256;
 /// The maximum number of concurrent requests on one HTTP/2 connection.
 const MAX_STREAMS: u32 = 100;
+/// How long a shutdown waits for the request of a client that has just connected.
+const WAIT_FOR_REQUEST: Duration = Duration::from_secs(1);
 
 /// The HTTP server of one listener. All of its connections share it.
 pub(super) struct Server {
@@ -43,6 +46,7 @@ pub(super) struct Server {
     router: Router,
     settings: config::ServerSettings,
     stop: CancellationToken,
+    abort: CancellationToken,
 }
 
 impl Server {
@@ -83,7 +87,13 @@ impl Server {
             router,
             settings: settings.clone(),
             stop,
+            abort: CancellationToken::new(),
         }
+    }
+
+    /// Closes all connections, without waiting for their requests.
+    pub(super) fn abort_connections(&self) {
+        self.abort.cancel();
     }
 
     /// Serves a new connection in a task of its own.
@@ -104,12 +114,15 @@ impl Server {
     async fn run(self: Arc<Self>, stream: TcpStream, peer: SocketAddr, slot: ConnectionSlot) {
         let progress = Arc::new(Progress::default());
         let close = self.stop.child_token();
+        // Polling a token takes its lock, so each connection has its own.
+        let abort = self.abort.child_token();
         tokio::select! {
             // Polled in this order, so that a finished response is sent before a timeout closes the connection, and so
             // that the timeout sees each change of the connection's phase.
             biased;
             () = self.serve_http(stream, peer, &progress, &close) => {}
             reason = self.timeout_or_eviction(&progress, &slot, &close) => count_closed(reason),
+            () = abort.cancelled() => {}
         }
     }
 
@@ -143,9 +156,16 @@ impl Server {
             .serve_connection(TokioIo::new(timed_stream), service);
         tokio::pin!(connection);
 
+        let closing = async {
+            close.cancelled().await;
+            // hyper would close a new connection at once, although its request is on the way or not read yet.
+            if progress.is_reading_headers() {
+                sleep(WAIT_FOR_REQUEST).await;
+            }
+        };
         let ended = tokio::select! {
             ended = connection.as_mut() => ended,
-            () = close.cancelled() => {
+            () = closing => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }
@@ -205,6 +225,7 @@ impl Server {
         let mut request = request.map(|body| Body::new(active.track_body(body)));
         request.extensions_mut().insert(ConnectInfo(peer));
         request.extensions_mut().insert(client.clone());
+        let is_stopping = self.stop.is_cancelled();
         let routed = self.router.clone().oneshot(request);
 
         async move {
@@ -214,8 +235,8 @@ impl Server {
             };
 
             // If part of an HTTP/1 request's body is unread, close the connection. Otherwise that part would be read as
-            // the next request.
-            if version < Version::HTTP_2 && active.has_unread_body() {
+            // the next request. During a shutdown, this tells the client not to send another one.
+            if version < Version::HTTP_2 && (active.has_unread_body() || is_stopping) {
                 response
                     .headers_mut()
                     .insert(header::CONNECTION, HeaderValue::from_static("close"));

@@ -36,7 +36,8 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The minimum interval between log lines about `accept` errors.
 const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Serves until `stop` is cancelled, then waits at most `server.shutdown_grace` for the requests in flight.
+/// Serves until `stop` is cancelled, then waits at most `server.shutdown_grace` for the requests in flight, and
+/// closes their connections.
 pub async fn serve(
     listener: impl Into<Arc<TcpListener>>,
     router: Router,
@@ -90,8 +91,9 @@ pub async fn serve(
         .is_err()
     {
         tracing::warn!(
-            "listener.grace_over: requests were still running after `server.shutdown_grace`"
+            "listener.grace_over: requests were still running when their time to finish was over"
         );
+        server.abort_connections();
     }
 }
 

@@ -104,8 +104,11 @@ impl Progress {
 
     /// Whether the client may still be sending a request that was already answered or could not be read.
     pub(super) fn may_client_be_sending(&self) -> bool {
-        self.has_unread_body.load(Ordering::Relaxed)
-            || *locked(&self.phase) == Phase::ReadingHeaders
+        self.has_unread_body.load(Ordering::Relaxed) || self.is_reading_headers()
+    }
+
+    pub(super) fn is_reading_headers(&self) -> bool {
+        *locked(&self.phase) == Phase::ReadingHeaders
     }
 
     /// Counts a request as running until the result is dropped.
