@@ -67,6 +67,7 @@ const SENTENCES = {
     if (released === undefined) return `began to release ${selected}, with an unknown outcome`;
     return [`released ${count(released)} of ${selected}`, rejected > 0 && `; ${count(rejected)} still rejected`];
   },
+  'refusals.dismiss': ({ object }) => `dismissed the rejected requests of ${object}`,
   'once.forget': ({ object, about, detail }) => [`forgot a key in the scope ${detail.scope}, last used by `, delivery(object, about)],
   'job.approve': ({ object, about, detail }) => [`approved a job of ${detail.handler} for `, delivery(object, about)],
   'job.confirm': ({ object, about, detail }) => [

@@ -237,12 +237,16 @@ export function pauseCards(pauses) {
 }
 
 /** @type {(finding: Finding) => unknown[]} */
-function refused({ about, count, detail: { endpoints = [] } }) {
+function refused({ about, count, detail: { endpoints = [], older = 0 } }) {
   const named = endpoints.slice(0, NAMED).map((name, n) => [n > 0 && ', ', sourceLink(name)]);
   const where = endpoints.length > 0 && ['At ', named, endpoints.length > NAMED ? ' and others. ' : '. '];
   return [
-    [h('b', null, about), `: ${many(count, 'request')} rejected in the last hour`],
-    [where, 'If they are genuine, fix the secret or the URL, and then release them.'],
+    [h('b', null, about), `: ${many(count, 'request')} rejected${older > 0 ? ', and none accepted since' : ' in the last hour'}`],
+    [
+      where,
+      'If they are genuine, fix the secret or the URL, and then release them.',
+      older > 0 && prose(` Otherwise run \`hookgate refusals dismiss --source ${about}\`.`),
+    ],
   ];
 }
 

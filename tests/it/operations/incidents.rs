@@ -8,6 +8,7 @@ mod failing;
 mod limits;
 pub(crate) mod outages;
 mod quoting;
+mod rejected;
 mod routine;
 mod silence;
 mod test_alert;

@@ -1,15 +1,12 @@
 //! Findings about sources and their requests.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chrono::TimeDelta;
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
 use hookgate_config::{is_endpoint, show_duration};
 use hookgate_receive::rejected::release::Receiving;
 use hookgate_store::sql::requests::refusals::{self, AuthenticRequests};
-use hookgate_store::sql::retention::partitions;
 use serde_json::json;
 use sqlx::PgConnection;
 
@@ -37,57 +34,57 @@ pub(super) async fn refusals(
     conn: &mut PgConnection,
     receiving: &Receiving,
 ) -> sqlx::Result<Vec<Finding>> {
-    let since = partitions::now(conn).await? - TimeDelta::hours(1);
-    let kept = facts::refused(conn, since).await?;
-    let mut sources: BTreeMap<_, _> = kept
-        .into_iter()
-        .map(|refused| (refused.source.clone(), refused))
-        .collect();
-    let with_kept: BTreeSet<String> = sources.keys().cloned().collect();
-    for (source, reason) in receiving.refused_and_not_kept(since) {
-        let none = RefusedRequests {
-            source: source.clone(),
-            requests: 0,
-            recent: 0,
-            reason: reason.to_owned(),
-            with_reason: 0,
-        };
-        let refused = sources.entry(source).or_insert(none);
-        refused.requests += 1;
-        refused.with_reason += i64::from(refused.reason == reason);
-    }
+    let refused = facts::refused(conn, receiving).await?;
+    Ok(refused.into_iter().map(refusal_finding).collect())
+}
 
-    let finding = |RefusedRequests {
-                       source,
-                       requests,
-                       recent,
-                       reason,
-                       with_reason,
-                   }| {
-        let refused = counted(requests, "request was", "requests were");
-        let why = if with_reason == requests {
-            reason.clone()
-        } else {
-            format!("{with_reason} with {reason}")
-        };
-        let summary = format!("{refused} rejected in the last hour at source {source} ({why})");
-        let kind = if recent >= BURST_THRESHOLD {
-            &kinds::REFUSALS_BURST
-        } else {
-            &kinds::REQUEST_REFUSED
-        };
-
-        let mut finding =
-            Finding::new(kind, &source, summary).event_if(requests >= HOURLY_THRESHOLD);
-        if !with_kept.contains(source.as_str()) {
-            finding =
-                finding.advice("See `hookgate refusals`. They were not quarantined, so the provider must resend them");
-        }
-        finding
-            .count(requests)
-            .detail(json!({ "requests": recent, "reason": reason }))
+fn refusal_finding(refused: RefusedRequests) -> Finding {
+    let RefusedRequests {
+        source,
+        requests,
+        in_last_hour,
+        recent,
+        reason,
+        with_reason,
+        keeps_rejecting,
+        has_kept,
+    } = refused;
+    let subject = counted(requests, "request was", "requests were");
+    let why = if with_reason == requests {
+        reason.clone()
+    } else {
+        format!("{with_reason} with {reason}")
     };
-    Ok(sources.into_values().map(finding).collect())
+    let older = requests - in_last_hour;
+    let summary = if older == 0 {
+        format!("{subject} rejected in the last hour at source {source} ({why})")
+    } else {
+        format!(
+            "{subject} rejected at source {source} ({why}), and it has accepted no webhook since"
+        )
+    };
+    let kind = if recent >= BURST_THRESHOLD {
+        &kinds::REFUSALS_BURST
+    } else {
+        &kinds::REQUEST_REFUSED
+    };
+
+    let mut finding = Finding::new(kind, &source, summary)
+        .event_if(keeps_rejecting || in_last_hour >= HOURLY_THRESHOLD)
+        .count(requests)
+        .detail(json!({ "requests": recent, "reason": reason, "older": older }));
+    if !has_kept {
+        finding = finding.advice(format!(
+            "See `hookgate refusals`. They were not quarantined, so the provider must resend them. If they are \
+             not webhooks, run `hookgate refusals dismiss --source {source}`"
+        ));
+    }
+    // Whether a problem of endpoints is widespread is judged by the last hour's traffic. Otherwise one customer's old
+    // mistake would open an incident in every quiet night.
+    if is_endpoint(&source) && in_last_hour == 0 {
+        finding = finding.info().event_if(false);
+    }
+    finding
 }
 
 /// Completes the finding that stands for the refusals of several endpoints. Those that need attention may add up to a burst.

@@ -5,9 +5,11 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, TimeDelta, Utc};
+use chrono::{DateTime, TimeDelta};
 use hookgate_config::OUTBOX;
 use hookgate_config::builtin_source::SOURCE;
+use hookgate_receive::rejected::log::is_fault_of_gateway;
+use hookgate_receive::rejected::release::Receiving;
 use hookgate_store::sql::admin::incidents::{SourceActivity, are_wanted};
 use hookgate_store::sql::admin::notices;
 use hookgate_store::sql::config::sources::under;
@@ -231,43 +233,34 @@ pub(super) async fn open_breakers(
 pub(super) struct RefusedRequests {
     pub(super) source: String,
     pub(super) requests: i64,
+    pub(super) in_last_hour: i64,
+    /// How many were quarantined in the last ten minutes.
     pub(super) recent: i64,
     /// The most common reason.
     pub(super) reason: String,
     /// How many of the requests have that reason.
     pub(super) with_reason: i64,
+    /// Whether the source has rejected several requests in a row, and has accepted no webhook since.
+    pub(super) keeps_rejecting: bool,
+    /// Whether any of them is in the quarantine.
+    pub(super) has_kept: bool,
 }
 
-/// Counts the quarantined requests that arrived at or after `since`. A handshake that is kept for the operator to
-/// read is no refusal, and neither is a request from a browser or a scanner.
-///
-/// Unsigned events are usually manual tests. They are reported only after three in a row without a verified webhook, which
-/// suggests that a proxy removes the signatures.
+/// Counts the rejected requests that need attention: those in the quarantine, and those that only this process knows of.
 pub(super) async fn refused(
     conn: &mut PgConnection,
-    since: DateTime<Utc>,
+    receiving: &Receiving,
 ) -> sqlx::Result<Vec<RefusedRequests>> {
-    let recent = first_id_at(now(conn).await? - RECENT);
-    let query = "\
-         with rejected as (
-             select source, count(*) as requests, count(*) filter (where id >= $2) as recent,
-                    mode() within group (order by reason) as reason, bool_or(sender = 'provider') as is_from_provider,
-                    (array_agg(received_at order by received_at desc))[3] as third_newest_at
-               from hookgate.refusals
-              where id >= $1 and reason not in ('handshake_kept', 'wrong_path') and sender <> 'visitor' group by source
-         ), accepted as materialized (
-             -- `secret_uses` can be a minute behind.
-             select source, received_at from hookgate.deliveries order by id desc limit $3
-         )
-         select s.name as source, r.requests, r.recent, r.reason,
-                (select count(*) from hookgate.refusals
-                  where id >= $1 and source = r.source and reason = r.reason and sender <> 'visitor') as with_reason
-           from rejected r join hookgate.sources s on s.id = r.source
-          where r.is_from_provider
-             or r.third_newest_at > greatest((select max(received_at) from accepted where source = r.source),
-                                             (select max(used_at) from hookgate.secret_uses where source = r.source),
-                                             '-infinity')";
-    sql!(query, first_id_at(since), recent, MAX_EXAMINED_ROWS)
+    let not_kept = receiving.refused_and_not_kept(DateTime::UNIX_EPOCH);
+    let heard = receiving.heard();
+    sql!(include_str!("rejected.sql"))
+        .bind_column(&not_kept, |one| one.source.as_str())
+        .bind_column(&not_kept, |one| one.at)
+        .bind_column(&not_kept, |one| one.reason)
+        .bind_column(&not_kept, |one| is_fault_of_gateway(one.reason))
+        .bind_column(&heard, |one| one.source.as_str())
+        .bind_column(&heard, |one| one.at)
+        .bind(RECENT.as_seconds_f64())
         .all(conn)
         .await
 }

@@ -103,6 +103,23 @@ impl RequestBody for ReleaseRequest {
     const EXAMPLE: &'static str = r#"{"filter": {"source": "stripe"}}"#;
 }
 
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DismissRefusalsRequest {
+    /// The source or endpoint. A template stands for all of its endpoints.
+    pub source: String,
+}
+
+impl RequestBody for DismissRefusalsRequest {
+    const EXAMPLE: &'static str = r#"{"source": "stripe"}"#;
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DismissedRefusals {
+    /// The number of quarantined requests that this call dismissed. They can still be released.
+    pub dismissed: i64,
+}
+
 /// The results of one call to release quarantined requests.
 // `Item` lets the command keep each item as it was received.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

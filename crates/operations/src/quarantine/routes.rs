@@ -1,4 +1,4 @@
-//! `/refusals`: lists rejected requests, explains why they were rejected, and releases them from the quarantine.
+//! `/refusals`: lists rejected requests, explains why they were rejected, and releases or dismisses them.
 //! `receive/rejected/release.rs` verifies and records them.
 
 use hookgate_api::confirmation::{Confirmation, MAX_UNCONFIRMED_ITEMS, is_confirmed};
@@ -11,6 +11,8 @@ use hookgate_base::headers;
 use hookgate_config::explain::RequestOutcome;
 use hookgate_providers::Request;
 use hookgate_receive::rejected::release;
+use hookgate_store::database::begin;
+use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::config::registry;
 use hookgate_store::sql::requests::refusals as store;
 use hookgate_store::sql::retention::partitions;
@@ -20,8 +22,9 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::api::{
-    Explanation, KeptRefusal, RecentRefusals, RefusalFilter, RefusalSummary, ReleasePlan,
-    ReleaseRequest, ReleaseStatus, Released, ReleasedItem,
+    DismissRefusalsRequest, DismissedRefusals, Explanation, KeptRefusal, RecentRefusals,
+    RefusalFilter, RefusalSummary, ReleasePlan, ReleaseRequest, ReleaseStatus, Released,
+    ReleasedItem,
 };
 use super::{search, sql};
 use crate::deliveries::{self, Range};
@@ -32,6 +35,7 @@ pub fn table(routes: Routes) -> Routes {
         .get("/refusals", "Lists the requests that this process recently rejected, with reasons, newest first", &[LIMIT], recent)
         .get_for_tenants("/refusals/kept", "Lists the quarantined requests of all gateways, newest first", SEARCH, list)
         .post(Role::Operate, "/refusals/release", "Verifies quarantined requests again, and stores those that now pass as deliveries", release)
+        .post(Role::Operate, "/refusals/dismiss", "Stops reporting the requests that a source has rejected so far", dismiss)
         .get_for_tenants("/refusals/{id}", "Shows a quarantined request, and why it was rejected", &[], show)
 }
 
@@ -370,4 +374,24 @@ fn nothing_released(plan: Option<ReleasePlan>) -> Released {
         next: None,
         plan,
     }
+}
+
+/// Transaction: the dismissal and its audit record.
+async fn dismiss(
+    operator: OperatorState,
+    caller: Caller,
+    Body(DismissRefusalsRequest { source }): Body<DismissRefusalsRequest>,
+) -> JsonResult<DismissedRefusals> {
+    let mut tx = begin(&operator.pool).await?;
+    if !registry::known(&mut tx, "", &source).await?.1 {
+        return Err(ApiError::Unknown(format!(
+            "source: no source has the name '{}'",
+            source.escape_debug()
+        )));
+    }
+    let dismissed = sql::dismiss(&mut tx, &source).await?;
+    let detail = json!({ "dismissed": dismissed });
+    audit(&mut tx, &caller.name, "refusals.dismiss", &source, &detail).await?;
+    tx.commit().await?;
+    Ok(Json(DismissedRefusals { dismissed }))
 }

@@ -1,4 +1,4 @@
-//! Lists stored refused requests, without their payloads.
+//! Lists and dismisses stored refused requests, without reading their payloads.
 
 use chrono::{DateTime, Utc};
 use hookgate_store::sql::ordering::ordering_keys;
@@ -99,4 +99,20 @@ pub(super) async fn ids_for_tenant(
 ) -> sqlx::Result<Vec<Uuid>> {
     let query = "select r.id from hookgate.sources s join hookgate.refusals r on r.source = s.id where s.tenant = $1";
     sql!(query, tenant).values(conn).await
+}
+
+/// Dismisses the requests that a source, or a template's endpoints, have rejected so far. Returns how many of those in
+/// the quarantine were not dismissed before.
+pub(super) async fn dismiss(conn: &mut PgConnection, source: &str) -> sqlx::Result<i64> {
+    let query = "\
+         with dismissed as (
+             update hookgate.sources set refusals_dismissed_at = now() where name = $1 returning id
+         )
+         select count(*)
+           from hookgate.refusals r
+           join hookgate.sources s on s.id = r.source
+           left join hookgate.sources t on t.id = s.template
+          where (select id from dismissed) in (s.id, t.id)
+            and r.received_at > greatest(s.refusals_dismissed_at, t.refusals_dismissed_at, '-infinity')";
+    sql!(query, source).value(conn).await
 }

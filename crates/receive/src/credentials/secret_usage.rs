@@ -25,6 +25,10 @@ const WRITE_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of rows that one statement writes. With many endpoints, there may be many more to write.
 const MAX_BATCH_SIZE: usize = 1000;
 
+/// The id for requests that are accepted without a secret, as with a provider's public key. With it, the last uses also
+/// tell when each source last accepted a webhook.
+pub(crate) const WITHOUT_SECRET: i32 = -1;
+
 /// Computes the id under which a configured secret's last use is stored. The id does not depend on the order of secrets
 /// in the configuration. It contains only 24 bits of the secret's hash. That is enough to tell a source's secrets
 /// apart. But 24 bits can't reveal a secret by brute force, because many wrong guesses have the same id.

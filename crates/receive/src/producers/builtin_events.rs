@@ -15,6 +15,7 @@ use uuid::Uuid;
 use crate::arrival::{Arrival, RawRequest, Verification};
 use crate::observe::request_spans::Spans;
 use crate::record::recorder::{NotDurable, Recorded};
+use crate::rejected::log::UnquarantinedRequest;
 use crate::rejected::misdirected::MisdirectedPath;
 use crate::rejected::release::Receiving;
 use crate::sources::source::SourceConfig;
@@ -44,8 +45,8 @@ impl Receiving {
             .collect()
     }
 
-    /// The source and reason of each request that this process has refused since `since`, and did not quarantine.
-    pub fn refused_and_not_kept(&self, since: DateTime<Utc>) -> Vec<(String, &'static str)> {
+    /// The requests that this process has refused since `since`, and did not quarantine.
+    pub fn refused_and_not_kept(&self, since: DateTime<Utc>) -> Vec<UnquarantinedRequest> {
         self.ingest
             .upgrade()
             .map(|ingest| ingest.refusals.unquarantined_since(since))

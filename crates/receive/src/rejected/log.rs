@@ -41,6 +41,14 @@ pub struct Refusal {
     pub kept: bool,
 }
 
+/// A rejected request that only this process knows of.
+#[derive(Debug, PartialEq, Eq)]
+pub struct UnquarantinedRequest {
+    pub source: String,
+    pub reason: &'static str,
+    pub at: DateTime<Utc>,
+}
+
 /// The in-memory history and counts of the requests that this process refused.
 #[derive(Debug, Default)]
 pub struct Refusals {
@@ -175,23 +183,27 @@ impl Refusals {
             .push_back((declared_name(source).to_owned(), reason, at));
     }
 
-    /// The source and reason of each refusal since `since` that the database does not know of, each source's
-    /// newest first.
-    pub(crate) fn unquarantined_since(&self, since: DateTime<Utc>) -> Vec<(String, &'static str)> {
+    /// The refusals since `since` that the database does not know of.
+    pub(crate) fn unquarantined_since(&self, since: DateTime<Utc>) -> Vec<UnquarantinedRequest> {
         let inner = locked(&self.inner);
-        let recent = inner
+        let at_sources = inner
             .unquarantined
             .iter()
-            .rev()
-            .filter(|(.., at)| *at >= since);
-        let mut found: Vec<_> = recent
-            .map(|(source, reason, _)| (source.clone(), *reason))
-            .collect();
-        for (name, refusals) in &inner.at_endpoints {
-            let recent = refusals.iter().rev().filter(|(_, at)| *at >= since);
-            found.extend(recent.map(|(reason, _)| (name.clone(), *reason)));
-        }
-        found
+            .map(|(source, reason, at)| (source, *reason, *at));
+        let at_endpoints = inner.at_endpoints.iter().flat_map(|(name, refusals)| {
+            refusals
+                .iter()
+                .map(move |(reason, at)| (name, *reason, *at))
+        });
+        at_sources
+            .chain(at_endpoints)
+            .filter(|(.., at)| *at >= since)
+            .map(|(source, reason, at)| UnquarantinedRequest {
+                source: source.clone(),
+                reason,
+                at,
+            })
+            .collect()
     }
 
     /// Marks a refusal as released. Times are compared in microseconds, which is the precision that the quarantine
@@ -251,7 +263,7 @@ mod tests {
             refusals
                 .unquarantined_since(at)
                 .iter()
-                .filter(|(source, _)| source == name)
+                .filter(|request| request.source == name)
                 .count()
         };
         refusals.record_unquarantined("stripe", "too_large", at);

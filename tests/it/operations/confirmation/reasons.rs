@@ -73,6 +73,10 @@ pub(super) const NOTHING_TO_ALTER: &[(&str, &[&str])] = &[
             "/pull/{name}/nack",
         ],
     ),
+    (
+        "It only changes what is reported. The requests stay, and later ones are reported again.",
+        &["/refusals/dismiss"],
+    ),
     ("It stores nothing.", &["/trials"]),
     (
         "It only concerns the caller's own session.",

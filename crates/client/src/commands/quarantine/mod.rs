@@ -2,10 +2,12 @@
 
 pub mod advice;
 
+use hookgate_base::counted;
 use hookgate_operations::filter::DeliveryFilter;
 use hookgate_operations::quarantine::api::{
-    Explanation, KeptRefusal, RecentRefusals, RefusalFilter, RefusalSummary, ReleasePlan,
-    ReleaseRequest, ReleaseStatus, Released, ReleasedItem,
+    DismissRefusalsRequest, DismissedRefusals, Explanation, KeptRefusal, RecentRefusals,
+    RefusalFilter, RefusalSummary, ReleasePlan, ReleaseRequest, ReleaseStatus, Released,
+    ReleasedItem,
 };
 use hookgate_receive::rejected::log::Refusal;
 use hookgate_receive::rejected::misdirected::MisdirectedPath;
@@ -47,6 +49,16 @@ enum Command {
     },
     /// Verify quarantined requests again, and accept those that now pass
     Release(Release),
+    /// Stop reporting the requests that a source has rejected so far
+    #[command(
+        after_help = "The requests stay in quarantine, and can still be released. Those that have proved to be \
+                      authentic are reported until you release them."
+    )]
+    Dismiss {
+        /// The source or endpoint, or a template for all of its endpoints
+        #[arg(long)]
+        source: String,
+    },
 }
 
 /// The command-line filters that select rejected requests.
@@ -117,8 +129,23 @@ impl Run for Args {
             Some(Command::List(args)) => list(screen, client, &args).await,
             Some(Command::Show { id }) => show(screen, client, id).await,
             Some(Command::Release(args)) => release(screen, client, &args).await,
+            Some(Command::Dismiss { source }) => dismiss(screen, client, source).await,
         }
     }
+}
+
+async fn dismiss(screen: Screen, client: &Client, source: String) -> Result<Exit, Failure> {
+    let request = DismissRefusalsRequest { source };
+    let result: ApiResponse<DismissedRefusals> = client.post("refusals/dismiss", &request).await?;
+    let source = text(&request.source);
+    screen.line(match result.dismissed {
+        0 => format!("The quarantine has nothing new for {source}. Any other requests that it rejected are dismissed."),
+        dismissed => format!(
+            "Dismissed {} of {source}. You can still release them.",
+            counted(dismissed, "quarantined request", "quarantined requests")
+        ),
+    });
+    Ok(screen.done(&result))
 }
 
 async fn recent(screen: Screen, client: &Client, limit: u32) -> Result<Exit, Failure> {

@@ -14,6 +14,7 @@ use hookgate_providers::Request;
 
 use crate::Ingest;
 use crate::arrival::Verification;
+use crate::credentials::secret_usage::WITHOUT_SECRET;
 use crate::limits::body::Memory;
 use crate::request::{Handled, SourceRequest};
 pub(crate) use error::VerifyError;
@@ -54,9 +55,8 @@ impl Ingest {
                 usage_id,
                 ref unpacked,
             }) => {
-                if let Some(usage_id) = usage_id {
-                    self.uses.record(&source.name, usage_id, self.clock.now());
-                }
+                let usage_id = usage_id.unwrap_or(WITHOUT_SECRET);
+                self.uses.record(&source.name, usage_id, self.clock.now());
 
                 let verification = Verification {
                     provider: &source.provider,
