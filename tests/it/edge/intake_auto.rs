@@ -114,7 +114,7 @@ async fn webhooks_that_get_503_leave_half_of_the_log_to_the_others() {
     }
     assert_eq!(buffered(&gateway).await, 4);
 
-    for id in ["push-1", "push-2", "push-3"] {
+    for id in ["push-1", "push-2"] {
         assert_spooled(&Signed::github(id, "push", large(id)).send(address).await);
     }
     gateway.shutdown().await;

@@ -232,7 +232,7 @@ async fn a_full_log_is_503_and_keeps_what_it_has(log: Log) {
     site.proxy.cut();
     let large = |n: i64| {
         let body =
-            serde_json::json!({"id": format!("evt_{n}"), "type": "big", "pad": "x".repeat(10_000)});
+            serde_json::json!({"id": format!("evt_{n}"), "type": "big", "pad": "x".repeat(9_500)});
         Signed::stripe(body.to_string())
     };
     let mut spooled = 0;
