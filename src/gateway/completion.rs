@@ -179,21 +179,16 @@ impl Completion {
         self.process.startup.has_waited()
     }
 
+    /// Whether this process buffers webhooks.
+    fn has_open_log(&self) -> bool {
+        let logs = self.process.own.logs.get();
+        logs.and_then(|logs| logs.own.as_ref())
+            .is_some_and(|log| log.is_open())
+    }
+
     fn effect_of_waiting(&self) -> &'static str {
         match &self.ingest {
-            Some(_) if super::has_intake_log(&self.process.config) => {
-                "requests go to the intake log"
-            }
-            Some(_)
-                if self
-                    .process
-                    .own
-                    .logs
-                    .get()
-                    .is_some_and(|logs| logs.report().is_some()) =>
-            {
-                "webhooks get 503, unless their provider never retries"
-            }
+            Some(_) if self.has_open_log() => "requests go to the intake log",
             Some(_) => "requests get 503",
             None => "this process is not ready",
         }
@@ -224,9 +219,13 @@ impl Completion {
             }
         }
 
+        let has_alerted = self
+            .ingest
+            .as_ref()
+            .is_some_and(|ingest| ingest.writer.recording.is_in_outage());
+        let resolving = hookgate_health::alerts::resolve_interrupted(pools, has_alerted);
         // If this fails, so does the next step, with a better message.
-        let _ =
-            database::with_poll_timeout(hookgate_health::alerts::resolve_interrupted(pools)).await;
+        let _ = database::with_poll_timeout(resolving).await;
         self.abort_on_outage(self.join()).await
     }
 
@@ -488,9 +487,9 @@ impl Completion {
     /// A handler gets only the events that are recorded after a worker has registered it. Workers that started in the same
     /// outage do that about now. So a process without a worker gives them time, before it records all that it buffered.
     async fn compare_config(&self) -> Result<(), Error> {
-        let ProcessState { config, own, .. } = &*self.process;
+        let own = &self.process.own;
         let waits_for_workers =
-            self.has_waited() && super::has_intake_log(config) && self.reload.worker.is_none();
+            self.has_waited() && self.has_open_log() && self.reload.worker.is_none();
         let began = Instant::now();
         loop {
             let verdict = own.refresh(&mut *own.lock().await).await;
