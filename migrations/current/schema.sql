@@ -200,9 +200,11 @@ create table hookgate.jobs (
   lets_others_pass boolean not null default false,
   failed_at timestamptz,
   unreachable_since timestamptz,
+  stage text,
   constraint jobs_pkey PRIMARY KEY (delivery, event, subscription, run),
   constraint jobs_check CHECK ((worker IS NULL) = (claim IS NULL)),
   constraint jobs_check1 CHECK (lane IS NULL OR seq IS NOT NULL AND (worker IS NULL OR state = 'running'::text)) NOT VALID,
+  constraint jobs_stage_check CHECK (stage = ANY (ARRAY['created'::text, 'deleted'::text])) NOT VALID,
   constraint jobs_state_check CHECK (state = ANY (ARRAY['ready'::text, 'running'::text, 'waiting'::text, 'held'::text]))
 ) with (fillfactor=80, autovacuum_vacuum_scale_factor=0.01, autovacuum_vacuum_threshold=1000, autovacuum_vacuum_cost_delay=0);
 CREATE INDEX jobs_aside ON hookgate.jobs (lane) WHERE snoozed_until IS NOT NULL;
@@ -264,7 +266,7 @@ create table hookgate.dead (
   object bigint,
   dismissed_at timestamptz,
   constraint dead_pkey PRIMARY KEY (delivery, event, subscription, run),
-  constraint dead_reason_check CHECK (reason = ANY (ARRAY['exhausted'::text, 'permanent'::text, 'poison'::text, 'transaction_escaped'::text, 'undecodable'::text, 'cancelled'::text]))
+  constraint dead_reason_check CHECK (reason = ANY (ARRAY['exhausted'::text, 'permanent'::text, 'poison'::text, 'transaction_escaped'::text, 'undecodable'::text, 'cancelled'::text, 'overtaken'::text])) NOT VALID
 );
 CREATE INDEX dead_lane ON hookgate.dead (lane) WHERE lane IS NOT NULL;
 CREATE INDEX dead_recent ON hookgate.dead (died_at);
@@ -696,6 +698,23 @@ AS $function$
                 when version is null or mark_version is null then seq > mark_seq
                 when lacks_version then version >= mark_version and seq > mark_seq
                 else (version, seq) > (mark_version, mark_seq) end
+$function$;
+
+-- Whether a job describes a part of a record, and is older than that part's watermark. Null if it describes no part.
+CREATE OR REPLACE FUNCTION hookgate.is_outdated_part(job_lane bytea, job_object bigint, job_subscription integer, job_version bigint, job_seq bigint)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+ SET enable_seqscan TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+AS $function$
+begin
+    if job_object >= 0 or (select ordering from hookgate.routes where id = job_subscription) <> 'object' then
+        return null;
+    end if;
+    return exists (select from hookgate.mark_of(job_lane, job_object, job_subscription) m
+                    where m.version > job_version or m.seq > job_seq and (job_version > m.version) is not true);
+end
 $function$;
 
 -- Whether a job is newer than its object's watermark.
