@@ -1,6 +1,7 @@
 //! Restarts the program under a manager that keeps its socket, as systemd does with `FileDescriptorStoreMax=1`.
 
 use std::cell::RefCell;
+use std::fs::File;
 use std::io::IoSliceMut;
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
@@ -16,12 +17,25 @@ use tokio::net::TcpStream;
 
 use super::PROGRAM;
 use crate::support::eventually::{TIME_LIMIT, eventually};
-use crate::support::gateway::{Signed, start, toml};
+use crate::support::gateway::{Signed, start};
 use crate::support::ports::free_address;
 use crate::support::postgres::{TestDatabase, database};
 
-/// Lists its open files, and runs until the test deletes that list.
-const SLOW_COMMAND: &str = r#"
+/// The time limits are too long to end a shutdown during a test. The command lists its open files, and runs until the test
+/// deletes that list.
+const CONFIG: &str = r#"
+[server]
+operator = "127.0.0.1:0"
+shutdown_grace = "10m"
+header_timeout = "5m"
+
+[database]
+url = { env = "DATABASE_URL" }
+
+[source.github]
+provider = "github"
+secrets = [{ env = "GITHUB_SECRET" }]
+
 [[forward]]
 name = "slow"
 from = "github"
@@ -50,21 +64,9 @@ impl Manager {
         }
     }
 
-    /// Starts a gateway whose time limits are too long to end a shutdown during the test.
     fn start(&mut self, database: &TestDatabase, ingest: SocketAddr) {
         let folder = self.folder.path();
-        let config = toml(
-            database,
-            &SLOW_COMMAND.replace("FOLDER", folder.to_str().unwrap()),
-        )
-        .replace(
-            "ingest = \"127.0.0.1:0\"",
-            &format!("ingest = \"{ingest}\""),
-        )
-        .replace(
-            "shutdown_grace = \"5s\"",
-            "shutdown_grace = '10m'\nheader_timeout = '5m'",
-        );
+        let config = CONFIG.replace("FOLDER", folder.to_str().unwrap());
         std::fs::write(folder.join("hookgate.toml"), config).unwrap();
 
         let mut command = Command::new("/bin/sh");
@@ -83,9 +85,12 @@ impl Manager {
             .current_dir(folder)
             .env("NOTIFY_SOCKET", folder.join("notify"))
             .env("FDSTORE", "1")
+            .env("HOOKGATE__SERVER__INGEST", ingest.to_string())
+            .env("DATABASE_URL", database.url())
+            .env("GITHUB_SECRET", "It's a Secret to Everybody")
             .env_remove("HOOKGATE_CONFIG")
             .stdout(Stdio::null())
-            .stderr(Stdio::null());
+            .stderr(File::create(folder.join("log")).unwrap());
         self.gateway = Some(command.spawn().unwrap());
         self.wait_for("READY=1");
     }
@@ -105,7 +110,11 @@ impl Manager {
                     RecvFlags::CMSG_CLOEXEC,
                 )
             });
-            match str::from_utf8(&text[..received.expect(expected).bytes]).unwrap() {
+            let received = received.unwrap_or_else(|error| {
+                let log = std::fs::read_to_string(self.folder.path().join("log")).unwrap();
+                panic!("no {expected}: {error}\n{log}")
+            });
+            match str::from_utf8(&text[..received.bytes]).unwrap() {
                 "FDSTOREREMOVE=1\nFDNAME=ingest\n" => self.stored = None,
                 "FDSTORE=1\nFDNAME=ingest\n" => {
                     let Some(RecvAncillaryMessage::ScmRights(mut files)) = control.drain().next()

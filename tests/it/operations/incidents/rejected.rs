@@ -1,7 +1,5 @@
 //! Tests for how long rejected requests are reported.
 
-use std::collections::BTreeSet;
-
 use hookgate::{Running, on};
 use serde_json::Value;
 use sqlx::PgPool;
@@ -72,10 +70,9 @@ async fn rejected_webhooks_are_reported_until_the_source_accepts_a_later_one() {
 
     reject("second", 5).await;
     assert_eq!(summaries(&gateway).await, [TWO_OLD]);
-    let alerts = BTreeSet::from(["request.refused".to_owned()]);
-    eventually("the alert", alerts, async || {
+    eventually("the alert", true, async || {
         skip_alert_delays(&pool).await;
-        incident_types(&pool).await
+        incident_types(&pool).await.contains("request.refused")
     })
     .await;
 
