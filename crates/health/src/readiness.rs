@@ -165,7 +165,7 @@ impl Vitals {
             None => "webhooks get 503",
             Some(log) if !log.asks_for_retries() => "the intake log is buffering webhooks",
             Some(log) if log.status().has_room_for_unacknowledged() => {
-                "the intake log is buffering webhooks, including those that get 503"
+                "the intake log is buffering webhooks, including those that get 503, except commands and interactions"
             }
             Some(_) => {
                 "the intake log is half full, so webhooks that get 503 are no longer buffered"

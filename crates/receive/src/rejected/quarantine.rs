@@ -48,8 +48,7 @@ const MAX_QUEUED_BYTES: usize = 8 << 20;
 const MAX_BATCH_SIZE: usize = 64;
 /// The timeout for one write transaction.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
-/// How long a write is retried while the database is busy or unavailable. Its requests are then discarded.
-const RETRY_PERIOD: Duration = Duration::from_secs(15);
+/// A write is retried for as long as the database is busy or unavailable. The queue's limits bound what waits for it.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A refused request of a known source. It has no `Debug`, since it may hold secrets.
@@ -218,14 +217,10 @@ impl Writer {
             .map_err(|why| sqlx::Error::Encode(why.into()))?;
 
         // A retry can't store a request twice, because its id is the primary key.
-        let deadline = Instant::now() + RETRY_PERIOD;
         loop {
             let result = with_timeout(TIME_LIMIT, self.insert(source, since, &rows)).await;
             let is_stopping = self.queue.is_closed();
-            if !result.as_ref().is_err_and(is_transient_error)
-                || is_stopping
-                || Instant::now() >= deadline
-            {
+            if !result.as_ref().is_err_and(is_transient_error) || is_stopping {
                 return result;
             }
             tokio::time::sleep(RETRY_DELAY).await;

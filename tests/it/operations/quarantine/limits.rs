@@ -205,11 +205,11 @@ async fn quarantine_can_be_disabled_for_one_source_or_for_all() {
     );
 }
 
-/// While the quarantine can't be written to, all requests still get their usual responses. Refused requests that could
-/// not be stored are counted.
+/// While the quarantine can't be written to, all requests still get their usual responses. The refused ones are
+/// stored afterwards.
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn a_blocked_quarantine_delays_no_requests_and_its_losses_are_counted() {
+async fn a_blocked_quarantine_delays_no_requests_and_loses_none() {
     metric::counting();
     let database = database().await;
     let pool = database.pool().await;
@@ -246,18 +246,10 @@ async fn a_blocked_quarantine_delays_no_requests_and_its_losses_are_counted() {
     tokio::time::timeout(Duration::from_secs(60), async { tokio::join!(flood, good) })
         .await
         .expect("no request waits");
-    eventually("what could not be written is counted", true, async || {
-        outcome("flooded", "failed") > 0
-    })
-    .await;
+    // The outage outlasts several of the writer's attempts.
+    tokio::time::sleep(Duration::from_secs(21)).await;
     held.rollback().await.expect("released");
-    let counted = async || {
-        ["kept", "queue", "failed"]
-            .map(|word| outcome("flooded", word))
-            .iter()
-            .sum::<u64>()
-    };
-    eventually("all are counted", 40, counted).await;
+    eventually("all are kept", 40, async || outcome("flooded", "kept")).await;
     assert!(
         Signed::stripe("x".repeat(1 << 20))
             .to("flooded")
