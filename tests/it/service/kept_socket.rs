@@ -1,4 +1,4 @@
-//! Restarts the program under a manager that keeps its socket, as systemd does with `FileDescriptorStoreMax=1`.
+//! Restarts the program under a manager that keeps its socket, as systemd does with `FileDescriptorStoreMax=`.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -92,6 +92,8 @@ impl Manager {
             .stdout(Stdio::null())
             .stderr(File::create(folder.join("log")).unwrap());
         self.gateway = Some(command.spawn().unwrap());
+        // It has a copy of the socket.
+        drop(command);
         self.wait_for("READY=1");
     }
 

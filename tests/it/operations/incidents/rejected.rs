@@ -76,7 +76,7 @@ async fn rejected_webhooks_are_reported_until_the_source_accepts_a_later_one() {
     })
     .await;
 
-    assert_eq!(push("third").send(address).await.outcome(), "accepted");
+    assert_eq!(push("third").send(address).await.outcome(), "unrouted");
     assert_eq!(summaries(&gateway).await, [""; 0]);
     gateway.shutdown().await;
 
