@@ -281,7 +281,7 @@ test('an object’s page shows what waits behind what, and unblocks it', async (
   await page.getByRole('dialog').getByText('evt-paid').waitFor();
   await button('Skip', page.getByRole('dialog')).click();
   await job('evt-shipped').getByText('waits behind order.packed evt-packed').waitFor();
-  assert.match(await job('evt-paid').textContent(), /^dead/);
+  await job('evt-paid').filter({ hasText: /^dead/ }).waitFor();
 
   await stage.visit(page, `deliveries/${ids.shipped}`, 'order.shipped');
   await link('Object history').click();

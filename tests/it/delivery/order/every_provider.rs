@@ -180,7 +180,8 @@ impl Sender {
     fn toml(&self, api: SocketAddr) -> String {
         let (source, provider, secret) = (self.source(), self.provider.name, &self.secret);
         let mut text = format!(
-            "[source.{source}]\nprovider = '{provider}'\nsecrets = [{{ literal = {secret:?} }}]\npublic_url = '{PUBLIC_URL}'\n"
+            "[source.{source}]\nprovider = '{provider}'\nsecrets = [{{ literal = {secret:?} }}]\npublic_url = '{PUBLIC_URL}'\n\
+             tolerance = '1h'\n"
         );
         if self.objects[0][0].state.is_none() {
             text += &format!("api = {{ token = 'token', object_url = 'http://{api}/{{id}}' }}\n");

@@ -8,7 +8,7 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::work::unfinished;
 
-const HUBSPOT: Batching = Batching {
+pub(super) const HUBSPOT: Batching = Batching {
     provider: "hubspot",
     secret: "app-secret",
     around: ("[", "]"),

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::OrderFixture;
 use super::by_default::retrying_hourly;
+use super::overlaps::HUBSPOT;
 use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
@@ -38,10 +39,7 @@ impl OrderFixture {
             "eventId": at, "portalId": 1, "objectId": 7, "occurredAt": 1_800_000_000_000 + 1000 * at,
             "subscriptionType": "contact.propertyChange", "propertyName": property, "propertyValue": at,
         });
-        let headers = Headers::from_iter([("content-type", "application/json")]);
-        let body = json!([event]).to_string().into_bytes();
-        let request = Signed::new("hubspot", "hubspot", SECRET, headers, "1", body);
-        let response = request.send(self.gateway.ingest_addr().unwrap()).await;
+        let response = HUBSPOT.send(&self.gateway, &[event.to_string()]).await;
         assert!(response.status < 300, "{}", response.text);
 
         let newest = "select id from hookgate.deliveries order by id desc limit 1";
@@ -103,7 +101,8 @@ async fn the_events_of_a_record_without_an_object_wait_for_each_other_and_are_fl
 
 #[tokio::test]
 async fn the_parts_of_a_record_share_its_lane_and_flag_only_their_own_older_events() {
-    let mut fixture = OrderFixture::of_provider("hubspot", |it| it).await;
+    let (handler, calls) = controlled_handler(on("batch", &["*"]).name("app"));
+    let mut fixture = OrderFixture::with(handler, calls, &HUBSPOT.source("")).await;
     let email = fixture.change_property("email", 5).await;
     let running = fixture.calls.next().await;
     let phone = fixture.change_property("phone", 4).await;

@@ -48,7 +48,8 @@ impl Sender {
     fn toml(&self) -> String {
         let (source, provider, secret) = (&self.source, self.provider.name, &self.secret);
         format!(
-            "[source.{source}]\nprovider = '{provider}'\nsecrets = [{{ literal = {secret:?} }}]\npublic_url = '{PUBLIC_URL}'\n"
+            "[source.{source}]\nprovider = '{provider}'\nsecrets = [{{ literal = {secret:?} }}]\npublic_url = '{PUBLIC_URL}'\n\
+             tolerance = '1h'\n"
         )
     }
 
