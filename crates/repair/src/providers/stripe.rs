@@ -412,7 +412,7 @@ async fn send(request: Request<'_>) -> Result<Response, ApiError> {
     // Stripe's limits are by the second, and its 429 need not name a wait.
     request.retried_at_limit().send().await.map_err(|error| match error.kind() {
         ErrorKind::Credentials => {
-            error.advise("the API key is wrong, rolled or expired: make a new key in the Dashboard")
+            error.advise("`api.token` or `repair.token` is wrong, rolled or expired: make a new key in the Dashboard")
         }
         ErrorKind::Forbidden => error.advise(
             "a restricted key must read Events and Webhook Endpoints (or set `repair.endpoint` and `repair.events`), \
