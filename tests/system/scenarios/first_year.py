@@ -23,10 +23,11 @@ from pathlib import Path
 import histories
 from default_order import DATABASE, SECRET, URL_KEY, ingest_path
 from harness import Deployment, Gateway, Receiver, Request, Response, report, request, wait_until
-from histories import PROVIDERS, Webhook
+from histories import Webhook
 from shopify_catch_up import APP_CREDENTIALS, Shop
 
 ROOT = Path(__file__).resolve().parents[3]
+PROVIDERS = ("stripe", "github", "shopify")
 RETRY_PERIODS = {"stripe": timedelta(days=3), "shopify": timedelta(hours=4), "github": timedelta(0)}
 DAYS_BETWEEN_MISHAPS = 55
 

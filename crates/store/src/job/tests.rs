@@ -72,7 +72,7 @@ fn documented_transitions() -> Vec<(&'static str, &'static str)> {
 #[test]
 fn every_transition_is_documented_and_every_state_is_in_the_schema() {
     let told = documented_transitions();
-    assert_eq!(told.len(), 23);
+    assert_eq!(told.len(), 24);
     let wait = secs(1);
     for transition in [
         Transition::Done,
