@@ -1,13 +1,10 @@
-//! Postgres for the tests: one cluster for each test process, and one database for each test.
-//!
-//! The cluster is hookgate's embedded Postgres, without fsync, in a temporary folder. A watchdog shell stops the
-//! cluster when this process ends for any reason. To detect that, the shell reads from a pipe that only this process
-//! holds open.
+//! Postgres for the tests: one database for each test, in a cluster that belongs to the test process.
 //!
 //! Most integration tests reuse the database and the sessions of an earlier test: see [`database`]. All other tests get
 //! a fresh database and reach it over TCP, so that their gateways use the relay, as for any database on a network.
 
 mod baseline;
+mod cluster;
 mod message;
 pub mod reuse;
 mod session;
@@ -22,30 +19,19 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, OnceLock};
+use std::sync::LazyLock;
 
-use hookgate_embedded::{Embedded, Options};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use hookgate_embedded::Embedded;
+use sqlx::PgPool;
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions, PgSslMode};
-use sqlx::{AssertSqlSafe, ConnectOptions, Executor, PgPool};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio_util::either::Either;
 
-use self::baseline::Baseline;
+use self::cluster::{Cluster, TEMPLATE, migrate, options_for};
 pub use self::reuse::each_case;
-use crate::ports::free_port;
 
-const TEMPLATE: &str = "hookgate_template";
-const OPEN_FILES: u64 = 8192;
-
-/// The settings of the shared cluster.
-const SETTINGS: &[&str] = &[
-    "listen_addresses = '127.0.0.1'",
-    // Autovacuum would only cost time: no database lives for long.
-    "autovacuum = off",
-    // Reused databases keep their idle sessions.
-    "max_connections = 800",
-];
+/// The cluster of the fresh databases.
+static CLUSTER: LazyLock<Cluster> = LazyLock::new(Cluster::start);
 
 /// A migrated database for one test. It is reused or dropped after the test's thread has ended.
 #[derive(Debug, Clone)]
@@ -97,12 +83,14 @@ impl TestDatabase {
         Self::at(&self.name, over_tcp(&self.options, port))
     }
 
-    /// Returns a handle that connects to this database of the shared cluster through the cluster's Unix socket.
+    /// Returns a handle that connects to this database through its cluster's Unix socket.
     pub fn on_the_socket(&self) -> Self {
-        Self::at(
-            &self.name,
-            cluster().server.connect_options().database(&self.name),
-        )
+        let cluster = if self.is_reused() {
+            reuse::cluster()
+        } else {
+            &CLUSTER
+        };
+        Self::at(&self.name, cluster.on_the_socket().database(&self.name))
     }
 
     /// Starts a proxy, which ends with the test, and returns a handle that connects through it. `carry` gets each
@@ -146,10 +134,9 @@ impl TestDatabase {
 
     /// Whether this handle connects through the sessions that tests pass on to each other.
     pub fn is_reused(&self) -> bool {
-        let socket = self.options.get_socket();
-        socket
-            .zip(CLUSTER.get())
-            .is_some_and(|(socket, cluster)| socket.starts_with(&cluster.sockets))
+        self.options
+            .get_socket()
+            .is_some_and(|folder| reuse::is_socket_folder(folder))
     }
 
     /// A small pool bound to the calling test's runtime.
@@ -177,13 +164,10 @@ fn over_tcp(options: &PgConnectOptions, port: u16) -> PgConnectOptions {
 
 /// The user and the group that run Postgres, which does not run as root.
 pub fn owner() -> (u32, u32) {
-    let data = std::fs::metadata(cluster().server.data_folder().join("postgres"))
-        .expect("the cluster's folder");
+    let data =
+        std::fs::metadata(CLUSTER.data_folder().join("postgres")).expect("the cluster's folder");
     (data.uid(), data.gid())
 }
-
-/// The databases of finished tests, waiting to be dropped. If they were kept, a test run would fill several gigabytes.
-static FINISHED: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// The names of the databases that the current test created. They are tracked per thread, because each test has its own
 /// thread.
@@ -191,10 +175,9 @@ struct Made(Vec<String>);
 
 impl Drop for Made {
     fn drop(&mut self) {
-        FINISHED
-            .lock()
-            .expect("no thread panicked")
-            .append(&mut self.0);
+        for name in self.0.drain(..) {
+            CLUSTER.drop_later(name);
+        }
     }
 }
 
@@ -226,47 +209,12 @@ pub async fn database() -> TestDatabase {
         return Box::pin(reuse::database()).await;
     }
 
-    let name = copy_template().await;
+    let name = CLUSTER.copy_template().await;
     MADE.with_borrow_mut(|made| made.0.push(name.clone()));
     TestDatabase {
-        options: cluster().options.clone().database(&name),
+        options: CLUSTER.over_tcp().database(&name),
         name,
     }
-}
-
-fn drop_later(name: String) {
-    FINISHED.lock().expect("no thread panicked").push(name);
-}
-
-/// Creates a database from the migrated template, and returns its name.
-async fn copy_template() -> String {
-    let cluster = cluster();
-    let name = format!("test_{}", uuid::Uuid::now_v7().simple());
-    let mut connection = cluster
-        .options
-        .connect()
-        .await
-        .expect("connect to the test cluster");
-    let finished = std::mem::take(&mut *FINISHED.lock().expect("no thread panicked"));
-    for name in finished {
-        // Ignore errors. If the database can't be dropped now, it is deleted with the cluster at the end.
-        let _ = connection
-            .execute(AssertSqlSafe(format!("drop database {name} with (force)")))
-            .await;
-    }
-    // Use `file_copy`, because the default strategy also writes every page to the WAL:
-    // https://www.postgresql.org/docs/15/sql-createdatabase.html
-    let strategy = if connection.server_version_num() >= Some(150_000) {
-        "strategy file_copy"
-    } else {
-        ""
-    };
-    let create = format!("create database {name} template {TEMPLATE} {strategy}");
-    connection
-        .execute(AssertSqlSafe(create))
-        .await
-        .expect("create the test's database");
-    name
 }
 
 /// A server and a migrated database that no other test uses, for tests that read counters of the whole server.
@@ -286,134 +234,6 @@ pub async fn server_of_its_own() -> (Embedded, Watchdog, TestDatabase) {
     }
     let name = options.get_database().expect("a database").to_owned();
     (server, watchdog, TestDatabase { options, name })
-}
-
-/// `HOOKGATE_PG_BIN` chooses the tests' Postgres, as it does a gateway's.
-fn options_for(folder: &Path) -> Options {
-    let mut options = Options::new(folder);
-    options.pg_bin = std::env::var_os("HOOKGATE_PG_BIN").map(PathBuf::from);
-    options
-}
-
-/// Creates the template's schema, as `hookgate migrate` does.
-async fn migrate(options: &PgConnectOptions) {
-    let pool = PgPoolOptions::new().connect_lazy_with(options.clone());
-    hookgate_store::database::migrate(&pool)
-        .await
-        .expect("migrate the template");
-    pool.close().await;
-}
-
-static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-
-struct Cluster {
-    options: PgConnectOptions,
-    server: Embedded,
-    baseline: Baseline,
-    /// The folder for the session pools' sockets.
-    sockets: PathBuf,
-    _watchdogs: [Watchdog; 2],
-}
-
-/// Starts the cluster on its own thread and runtime. Otherwise the cluster would stop with the first test's runtime.
-fn cluster() -> &'static Cluster {
-    CLUSTER.get_or_init(|| {
-        std::thread::spawn(start)
-            .join()
-            .expect("start the test cluster")
-    })
-}
-
-#[tokio::main(flavor = "current_thread")]
-async fn start() -> Cluster {
-    // Idle sessions could exceed the usual soft limit of 1,024 open files. If it can't be raised, it may still suffice.
-    let limit = getrlimit(Resource::Nofile);
-    let raised = limit.maximum.unwrap_or(OPEN_FILES).min(OPEN_FILES);
-    let _ = setrlimit(
-        Resource::Nofile,
-        Rlimit {
-            current: limit.current.map(|current| current.max(raised)),
-            ..limit
-        },
-    );
-
-    let folder = volatile_folder();
-    let watchdog = Watchdog::over(&folder);
-    let embedded = options_for(&folder).without_durability();
-    let data_folder = if snapshot::restore(&folder) {
-        folder
-    } else {
-        create_cluster(&embedded).await
-    };
-
-    let port = free_port();
-    let settings = data_folder.join("postgres/postgresql.auto.conf");
-    let text = format!("{}\nport = {port}\n", SETTINGS.join("\n"));
-    std::fs::write(settings, text).expect("write the settings");
-    let rules = data_folder.join("postgres/pg_hba.conf");
-    let text = "local all all trust\nhost all all 127.0.0.1/32 trust\n";
-    std::fs::write(rules, text).expect("admit loopback");
-
-    let server = Embedded::start(&embedded)
-        .await
-        .expect("start Postgres on TCP");
-    let options = over_tcp(&server.connect_options(), port);
-
-    let mut template = options
-        .clone()
-        .database(TEMPLATE)
-        .connect()
-        .await
-        .expect("connect to the template");
-    let baseline = Baseline::read(&mut template)
-        .await
-        .expect("read the template");
-    // The path of a socket is limited to about 100 bytes, and `TMPDIR` may be long.
-    let sockets = folder_in(Path::new("/tmp"));
-    let watchdogs = [watchdog, Watchdog::over(&sockets)];
-
-    Cluster {
-        options,
-        server,
-        baseline,
-        sockets,
-        _watchdogs: watchdogs,
-    }
-}
-
-/// Creates a cluster with the migrated template, and stops it. Returns its data folder.
-async fn create_cluster(embedded: &Options) -> PathBuf {
-    let server = Embedded::start(embedded).await.expect("start Postgres");
-    let options = server.connect_options();
-    execute(&options, &format!("create database {TEMPLATE}")).await;
-
-    let template = options.database(TEMPLATE);
-    migrate(&template).await;
-    compact_catalog(&template).await;
-
-    let data_folder = server.data_folder().to_owned();
-    server.stop().await.expect("stop Postgres");
-    snapshot::save(&data_folder);
-    data_folder
-}
-
-/// Removes the dead rows that the migrations have left in the catalog, which every new session would have to skip.
-/// hookgate's own tables are left alone, because a vacuum would change their query plans.
-async fn compact_catalog(options: &PgConnectOptions) {
-    let tables = "pg_class, pg_attribute, pg_attrdef, pg_index, pg_inherits, pg_constraint, pg_type, pg_proc, pg_depend";
-    execute(options, &format!("vacuum (full) {tables}")).await;
-    execute(options, &format!("vacuum (freeze, analyze) {tables}")).await;
-}
-
-async fn execute(options: &PgConnectOptions, sql: &str) {
-    let mut connection = options
-        .connect()
-        .await
-        .expect("connect to the test cluster");
-    connection
-        .execute(AssertSqlSafe(sql))
-        .await
-        .expect("run the statement");
 }
 
 /// Creates a temporary folder that other users can access, because Postgres runs as another user when the tests run as
@@ -446,7 +266,8 @@ fn folder_in(parent: &Path) -> PathBuf {
     folder
 }
 
-/// Stops all servers in a folder and removes the folder, when dropped or when this process ends.
+/// Stops all servers in a folder and removes the folder, when dropped or when this process ends. To detect that, a shell
+/// reads from a pipe that only this process holds open.
 pub struct Watchdog(Child);
 
 impl Watchdog {

@@ -70,19 +70,24 @@ impl Baseline {
         let mut deletes = Vec::new();
         let mut inserts = Vec::new();
         for (number, table) in tables.iter().enumerate() {
-            deletes.push(format!("t{number} as (delete from {table})"));
-
             let rows = AssertSqlSafe(format!(
                 "select quote_literal(array_agg(whole_row)) from {table} whole_row"
             ));
-            if let Some(rows) = sqlx::query_scalar::<_, Option<String>>(rows)
-                .fetch_one(&mut *template)
-                .await?
-            {
-                inserts.push(format!(
-                    "t{number} as (insert into {table} overriding system value select * from unnest({rows}::{table}[]))"
-                ));
-            }
+            let rows: Option<String> = sqlx::query_scalar(rows).fetch_one(&mut *template).await?;
+            let Some(rows) = rows else {
+                deletes.push(format!("t{number} as (delete from {table})"));
+                continue;
+            };
+
+            // Unchanged rows stay. Otherwise the dead rows of `migrations` would soon exceed `MAX_TABLE_BYTES`.
+            deletes.push(format!(
+                "t{number} as (delete from {table} kept where kept::text <> all({rows}::text[]))"
+            ));
+            inserts.push(format!(
+                "t{number} as (insert into {table} overriding system value
+                               select * from unnest({rows}::{table}[]) original
+                                where original::text not in (select kept::text from {table} kept))"
+            ));
         }
 
         let sequences = "

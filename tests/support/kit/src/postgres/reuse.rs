@@ -2,15 +2,18 @@
 
 use std::cell::RefCell;
 use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
+use sqlx::postgres::PgConnectOptions;
 use sqlx::{ConnectOptions, PgConnection};
 
-use super::baseline::NotReusable;
+use super::baseline::{Baseline, NotReusable};
+use super::cluster::{Cluster, TEMPLATE};
 use super::session_pool::{Listener, SessionPool};
-use super::{TestDatabase, cluster, copy_template, drop_later};
+use super::{TestDatabase, Watchdog, folder_in};
 
 /// The settings of the session that cleans a database. A replica runs no triggers, and checks no foreign keys.
 const CLEANING: [(&str, &str); 4] = [
@@ -23,6 +26,52 @@ const CLEANING: [(&str, &str); 4] = [
 /// Some tests use many databases at once. Those above this number are dropped afterwards, because their idle sessions
 /// take memory and count against `max_connections`.
 const MAX_DATABASES: usize = 10;
+
+/// Reused databases have a cluster of their own. All databases of a cluster share one queue of catalog changes. If a
+/// test's migrations overflow it, the sessions of every database lose their query plans.
+/// <https://github.com/postgres/postgres/blob/REL_15_STABLE/src/backend/storage/ipc/sinvaladt.c>
+static SHARED: LazyLock<Shared> = LazyLock::new(Shared::start);
+
+struct Shared {
+    cluster: Cluster,
+    baseline: Baseline,
+    /// The folder for the session pools' sockets.
+    sockets: PathBuf,
+    _watchdog: Watchdog,
+}
+
+impl Shared {
+    fn start() -> Self {
+        let cluster = Cluster::start();
+        let template = cluster.over_tcp().database(TEMPLATE);
+        let reading = std::thread::spawn(move || read_baseline(&template));
+        // The path of a socket is limited to about 100 bytes, and `TMPDIR` may be long.
+        let sockets = folder_in(Path::new("/tmp"));
+        Self {
+            cluster,
+            baseline: reading.join().expect("read the baseline"),
+            _watchdog: Watchdog::over(&sockets),
+            sockets,
+        }
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn read_baseline(template: &PgConnectOptions) -> Baseline {
+    let mut connection = template.connect().await.expect("connect to the template");
+    Baseline::read(&mut connection)
+        .await
+        .expect("read the template")
+}
+
+pub(super) fn cluster() -> &'static Cluster {
+    &SHARED.cluster
+}
+
+/// Whether a session pool has its socket in this folder.
+pub(super) fn is_socket_folder(folder: &Path) -> bool {
+    LazyLock::get(&SHARED).is_some_and(|shared| folder.starts_with(&shared.sockets))
+}
 
 /// How many databases are held or returned.
 static DATABASES: AtomicUsize = AtomicUsize::new(0);
@@ -63,14 +112,13 @@ pub async fn database() -> TestDatabase {
         let returned = RETURNED.lock().expect("no thread panicked").pop();
         let Some(returned) = returned else {
             let server_folder = cluster()
-                .server
-                .connect_options()
+                .on_the_socket()
                 .get_socket()
                 .expect("a socket")
                 .clone();
             DATABASES.fetch_add(1, Ordering::Relaxed);
             break Lease::new(
-                &copy_template().await,
+                &cluster().copy_template().await,
                 SessionPool::new(server_folder.join(socket_name())),
             );
         };
@@ -125,7 +173,7 @@ fn discard(database: TestDatabase, test: &str, reason: &str) {
     }
 
     DATABASES.fetch_sub(1, Ordering::Relaxed);
-    drop_later(database.name);
+    cluster().drop_later(database.name);
 }
 
 fn hold(lease: Lease) -> TestDatabase {
@@ -137,16 +185,13 @@ fn hold(lease: Lease) -> TestDatabase {
 impl Lease {
     fn new(name: &str, sessions: Arc<SessionPool>) -> Self {
         static LEASES: AtomicUsize = AtomicUsize::new(0);
-        let folder = cluster()
+        let folder = SHARED
             .sockets
             .join(LEASES.fetch_add(1, Ordering::Relaxed).to_string());
         std::fs::create_dir(&folder).expect("create a folder for the socket");
 
         let listener = sessions.listen(&folder.join(socket_name()));
-        let database = TestDatabase::at(
-            name,
-            cluster().options.clone().socket(folder).database(name),
-        );
+        let database = TestDatabase::at(name, cluster().over_tcp().socket(folder).database(name));
         Self {
             database,
             sessions,
@@ -195,7 +240,7 @@ impl Lease {
             return Err("a client has bypassed the session pool".into());
         }
 
-        let baseline = &cluster().baseline;
+        let baseline = &SHARED.baseline;
         let dropped = baseline.undo_schema_changes(&mut connection).await?;
         if !dropped.is_empty() {
             self.sessions.forget_statements_on(&dropped);
@@ -206,5 +251,5 @@ impl Lease {
 }
 
 fn socket_name() -> String {
-    format!(".s.PGSQL.{}", cluster().options.get_port())
+    format!(".s.PGSQL.{}", cluster().over_tcp().get_port())
 }
