@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import tarfile
 from pathlib import Path
 
 from newcomer import Newcomer, expect
@@ -29,17 +30,19 @@ def needed_files(folder: Path) -> set[Path]:
 
 
 def contents(user: Newcomer) -> None:
-    """This compiles nothing. `cargo publish` does, before it uploads."""
+    """This compiles nothing, and asks no registry. `cargo publish` does both, before it uploads."""
     workspace = json.loads(run("cargo", "metadata", "--no-deps", "--format-version=1"))["packages"]
     crates = [crate for crate in workspace if crate["publish"] != []]
-    package = ["cargo", "package", "--locked", "--allow-dirty"]
-    run(*package, "--no-verify", "--target-dir", user.folder, *(f"--package={crate['name']}" for crate in crates))
+    package = ["cargo", "package", "--locked", "--allow-dirty", "--no-verify", "--exclude-lockfile"]
+    run(*package, "--target-dir", user.folder, *(f"--package={crate['name']}" for crate in crates))
     for crate in crates:
         name, folder = crate["name"], Path(crate["manifest_path"]).parent
-        listed = {folder / line for line in run(*package, "--list", "--package", name).splitlines()}
+        archive = user.folder / f"package/{name}-{crate['version']}.crate"
+        with tarfile.open(archive) as files:
+            listed = {folder / file.partition("/")[2] for file in files.getnames()}
         missing = sorted(map(str, needed_files(folder) - listed))
         expect(not missing, f"the crate {name} lacks {', '.join(missing)}")
-        size = (user.folder / f"package/{name}-{crate['version']}.crate").stat().st_size
+        size = archive.stat().st_size
         expect(size < LARGEST_CRATE, f"the crate {name} has {size} bytes, more than crates.io takes")
         # https://doc.rust-lang.org/cargo/reference/manifest.html#the-keywords-field
         expect(crate["description"] and crate["license"], f"the crate {name} needs a description and a licence")
