@@ -8,7 +8,7 @@ const SCRIPT = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe
 export async function violations(page) {
   // A page is greyed out while it loads.
   await page.locator('main:not(.loading)').waitFor();
-  await page.evaluate(SCRIPT);
+  if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(SCRIPT);
 
   // The dark theme changes only colours, so only its contrast is checked.
   const dark = await check(page, 'dark', ['color-contrast']);

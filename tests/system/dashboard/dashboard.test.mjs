@@ -109,7 +109,7 @@ test('a change needs more than the cookie', async () => {
 });
 
 test('a delivery appears while one watches, and the search finds it', async () => {
-  const page = await stage.dashboard('reader');
+  const page = await stage.session('reader');
   await stage.visit(page, 'deliveries', 'Deliveries');
   await stage.send(partner(order('watched-1')));
   await stage.send(partner(order('watched-2')));
@@ -130,7 +130,7 @@ test('a body is shown without changing a digit', async () => {
   const body =
     '{"type":"parcel.sent","data":{"id":"digits","weight":1.10,"number":12345678901234567890,"far":1E+2,"text":"a\\u00e9\\/b"}}';
   const { id } = await stage.send(partner(body));
-  const page = await stage.dashboard('reader');
+  const page = await stage.session('reader');
   await stage.visit(page, `deliveries/${id}`, 'parcel.sent');
   const formatted = await page.getByLabel('Formatted', { exact: true }).textContent();
   assert.equal(formatted.replace(/\n\s*|(?<=": |":) /g, '').replaceAll('": ', '":'), body);
@@ -144,7 +144,7 @@ test('a body is shown without changing a digit', async () => {
 test('a dead delivery says why, and a click runs it again', async () => {
   stage.application.refuses = ({ path, body }) => path === '/shipping' && body.includes('mended');
   const { id } = await stage.send(partner(order('mended')));
-  const page = await stage.dashboard('anna');
+  const page = await stage.session('anna');
   await stage.visit(page, `deliveries/${id}`, 'parcel.sent');
   await page.getByText('is dead after 1 attempt').waitFor();
   await page.getByText('column "vat_id" does not exist').first().waitFor();
@@ -162,7 +162,7 @@ test('many deliveries are replayed after a plan and a confirmation', async () =>
   const names = ['bulk-1', 'bulk-2', 'bulk-3'];
   stage.application.refuses = ({ path, body }) => path === '/shipping' && body.includes('bulk-');
   for (const name of names) await stage.send(partner(order(name)));
-  const page = await stage.dashboard('anna');
+  const page = await stage.session('anna');
   await stage.visit(page, 'deliveries?source=partner&state=dead', 'Deliveries');
   for (const name of names) await page.getByRole('row', { name }).waitFor();
   stage.application.refuses = () => false;
@@ -185,7 +185,7 @@ test('many deliveries are replayed after a plan and a confirmation', async () =>
 });
 
 test('a plan needs a filter, and its message ends with the page', async () => {
-  const page = await stage.dashboard('anna');
+  const page = await stage.session('anna');
   await stage.visit(page, 'replays', 'Replays');
   await page.getByRole('button', { name: 'Preview' }).click();
   const message = page.getByText('Choose at least one filter');
@@ -237,7 +237,7 @@ test('a delivery says which pause or breaker holds it', async () => {
 });
 
 test('an address without a delivery says so', async () => {
-  const page = await stage.dashboard('reader');
+  const page = await stage.session('reader');
   await stage.visit(page, 'deliveries/foo', 'No such delivery');
   await stage.visit(page, 'refused/foo', 'No such rejected request');
   await stage.visit(page, 'sources/foo', 'No such source');
@@ -307,7 +307,7 @@ test('the overview leads to a stopped lane, and resuming it delivers the event',
   const invoice = 'in_stopped';
   stage.application.refuses = ({ path, body }) => path === '/billing' && body.includes(invoice);
   const { id } = await stage.send(stripe('invoice.paid', { invoice }));
-  const page = await stage.dashboard('anna');
+  const page = await stage.session('anna');
   await stage.visit(page, `deliveries/${id}`, 'invoice.paid halted');
   await stage.visit(page, '', 'Overview');
   const trouble = page.getByRole('listitem').filter({ hasText: 'billing has 1 halted lane' });
@@ -363,7 +363,7 @@ test('who may only read sees no buttons that change something', async () => {
     const page = await stage.dashboard(name);
     let buttons = 0;
     for (const [hash, heading] of Object.entries({ ...PAGES, [`deliveries/${id}`]: 'parcel.sent' })) {
-      await stage.visit(page, hash, heading);
+      await stage.navigate(page, hash, heading);
       if (hash === `deliveries/${id}`) await page.getByText('is dead after').waitFor();
       if (hash === 'lanes') await page.getByText('in_reader').waitFor();
       buttons +=
@@ -410,7 +410,7 @@ test('the built-in source has no address', async () => {
   const to = `${stage.application.url}/alerts`;
   stage.configure((toml) => `${toml}\n[[forward]]\nname = "alerts"\nfrom = "hookgate"\nto = "${to}"\nsign = "none"\n`);
   await stage.command('reload');
-  const page = await stage.dashboard('reader');
+  const page = await stage.session('reader');
   await stage.visit(page, 'sources', 'Sources');
   await page.getByRole('row', { name: 'none: built in' }).getByRole('link').click();
   await page.getByText('This source is built in').waitFor();
@@ -418,8 +418,7 @@ test('the built-in source has no address', async () => {
 });
 
 test('the overview appears before all deliveries are counted', async () => {
-  const page = await stage.dashboard('reader');
-  await page.goto('about:blank');
+  const page = await stage.session('reader');
   let release;
   const released = new Promise((resolve) => (release = resolve));
   await page.route(/\/traffic\?/, async (route) => {

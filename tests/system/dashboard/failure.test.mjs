@@ -42,7 +42,7 @@ after(async () => {
 
 test('a failure shows its steps and stack, and an unhandled event can be replayed', async () => {
   const { id } = await stage.send(partner(JSON.stringify({ type: 'order.paid', data: { id: 'order_1', customer: 'cus_7' } })));
-  const page = await stage.dashboard('anna');
+  const page = await stage.session('anna');
   await stage.visit(page, `deliveries/${id}`, 'order.paid');
 
   const card = page.getByRole('listitem').filter({ hasText: 'TypeError: customer is undefined' });

@@ -326,7 +326,7 @@ test('a reader compares two deliveries field by field', async () => {
   ];
   for (const body of bodies) await stage.send(partner(body));
 
-  const reader = await stage.dashboard('reader', { reducedMotion: 'reduce' });
+  const reader = await stage.session('reader', { reducedMotion: 'reduce' });
   await stage.visit(reader, 'deliveries?event=parcel.weighed', 'Deliveries');
   await reader.getByText('2 deliveries match').waitFor();
   await reader.getByLabel('Select all loaded').check();

@@ -178,7 +178,7 @@ test('a bar opens its deliveries with a click, with Enter and with a second tap'
   await listsBar(0);
   assert.equal(parameter('handler'), 'crm');
 
-  const phone = await stage.dashboard('reader', { hasTouch: true, viewport: { width: 390, height: 844 } });
+  const phone = await stage.session('reader', { hasTouch: true, viewport: { width: 390, height: 844 } });
   await stage.visit(phone, '?range=30d', 'Overview');
   await plot('Deliveries', phone).tap({ position: await barPosition(phone) });
   await phone.getByText(`${count} received`).waitFor();

@@ -79,7 +79,7 @@ test('script in every field of a webhook stays text', async () => {
     'endpoints/store.acme',
     'audit',
   ]) {
-    await stage.visit(page, hash);
+    await stage.navigate(page, hash);
     await page.evaluate(() => document.querySelectorAll('details').forEach((details) => (details.open = true)));
     seen.push(await page.locator('main').textContent());
     const made = await page.evaluate(
@@ -116,14 +116,14 @@ test('axe finds no violation on any page, in the light and the dark theme', asyn
   const page = await stage.dashboard('anna', { reducedMotion: 'reduce' });
   const found = [];
   for (const [hash, heading] of Object.entries(pages())) {
-    await stage.visit(page, hash, heading);
+    await stage.navigate(page, hash, heading);
     for (const violation of await violations(page)) found.push(`${heading}: ${violation}`);
   }
   assert.deepEqual(found, []);
 });
 
 test('the first view is small and quick', async () => {
-  const page = await stage.dashboard('reader', { viewport: { width: 390, height: 844 } });
+  const page = await stage.session('reader', { viewport: { width: 390, height: 844 } });
   await stage.visit(page, '', 'Overview');
   const bytes = await page.evaluate(() =>
     performance

@@ -54,7 +54,7 @@ after(async () => {
 });
 
 test('a plan lists the events that never arrived, and its button recovers them', async () => {
-  const page = await stage.dashboard('anna');
+  const page = await stage.session('anna');
   await stage.visit(page, 'sources/github', 'github');
   await page.getByRole('heading', { name: /complete up to .*\d\d:\d\d, 0 events recovered$/ }).waitFor();
   const lost = [lose('push'), lose(HOSTILE)];
@@ -77,7 +77,7 @@ test('a plan lists the events that never arrived, and its button recovers them',
 
 test('a disabled endpoint, its missing event and its gap are shown, and an operator dismisses the gap', async () => {
   hook.active = false;
-  const page = await stage.dashboard('anna', { bypassCSP: true, viewport: { width: 390, height: 844 } });
+  const page = await stage.session('anna', { bypassCSP: true, viewport: { width: 390, height: 844 } });
   await stage.visit(page, 'sources/github', 'github');
   await page.getByRole('button', { name: 'Reconcile now' }).click();
   await page.getByRole('heading', { name: /except for 1 gap, 2 events recovered, 1 missing, the endpoint has a problem/ }).waitFor();

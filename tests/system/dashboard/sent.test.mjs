@@ -31,7 +31,7 @@ test('what was sent and printed stays text, and outlasts a change of the script'
   await stage.command('reload');
   const { id } = await stage.send(partner(JSON.stringify({ type: 'user.created', name: HOSTILE })));
 
-  const page = await stage.dashboard('reader');
+  const page = await stage.session('reader');
   await stage.visit(page, `deliveries/${id}`, 'user.created');
   const sent = page.getByRole('region', { name: 'Sent' });
   const output = page.getByRole('region', { name: 'Output' });

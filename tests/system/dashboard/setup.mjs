@@ -14,7 +14,7 @@ export function globalSetup() {
   const data = join(folder, 'data');
   writeFileSync(join(folder, 'hookgate.toml'), `[database]\ndata = "${data}"\n`);
   execFileSync(process.env.HOOKGATE_BINARY, ['migrate'], { cwd: folder });
-  appendFileSync(join(data, 'postgres/postgresql.auto.conf'), 'fsync = off\nfull_page_writes = off\n');
+  appendFileSync(join(data, 'postgres/postgresql.auto.conf'), 'fsync = off\nfull_page_writes = off\nautovacuum = off\n');
 
   process.env.DASHBOARD_DATA_TEMPLATE = data;
   // Each file runs in its own process, which would otherwise compile Playwright again.

@@ -97,21 +97,23 @@ export class Stage {
     return response.json().catch(() => undefined);
   }
 
-  /** Opens the dashboard in a new browser session. If `name` is given, logs in with the token of that name. */
-  async dashboard(name, options = {}) {
+  /** Opens an empty page in a new browser session. If `name` is given, the session is logged in with the token of that name. */
+  async session(name, options = {}) {
     const context = await this.browser.newContext({ viewport: { width: 1280, height: 860 }, ...options });
     // If DASHBOARD_FOLDER is set, serve the dashboard's files from there, so that editing them needs no rebuild.
     const folder = process.env.DASHBOARD_FOLDER;
     const path = (route) => join(folder, new URL(route.request().url()).pathname.split('/dashboard/')[1]);
     if (folder) await context.route('**/dashboard/**', (route) => route.fulfill({ path: path(route) }));
-    const page = await context.newPage();
-    page.setDefaultTimeout(TIMEOUT_SECONDS * 1000);
+    context.setDefaultTimeout(TIMEOUT_SECONDS * 1000);
+    if (name) await context.request.post(`${this.gateway.operator}login`, { data: { token: tokens[name] }, failOnStatusCode: true });
+    return context.newPage();
+  }
+
+  /** Opens the dashboard in a new `session`. It shows the overview, or the login if no `name` is given. */
+  async dashboard(name, options = {}) {
+    const page = await this.session(name, options);
     await page.goto(this.gateway.operator);
-    if (name) {
-      await page.getByLabel('Token').fill(tokens[name]);
-      await page.getByRole('button', { name: 'Log in' }).click();
-      await page.getByRole('heading', { name: 'Overview' }).waitFor();
-    }
+    if (name) await page.getByRole('heading', { name: 'Overview' }).waitFor();
     return page;
   }
 
@@ -135,9 +137,20 @@ export class Stage {
   /** Loads a page of the dashboard, and waits until it shows its data. */
   async visit(page, hash, heading) {
     // Load a blank page first, because the browser keeps the old page if only the URL's hash changes.
-    await page.goto('about:blank');
+    if (page.url() !== 'about:blank') await page.goto('about:blank');
     await page.goto(`${this.gateway.operator}#/${hash}`);
     await page.getByRole('heading', { level: 1, name: heading }).waitFor();
+  }
+
+  /** Like `visit`, but within the open dashboard, as a link would. That costs half as much, and keeps what the pages have cached. */
+  async navigate(page, hash, heading) {
+    await page.evaluate(async (hash) => {
+      const changed = new Promise((resolve) => addEventListener('hashchange', resolve, { once: true }));
+      const before = location.href;
+      location.hash = hash;
+      if (location.href !== before) await changed;
+    }, `#/${hash}`);
+    await page.locator('main:not(.loading)').getByRole('heading', { level: 1, name: heading }).waitFor();
   }
 }
 
