@@ -31,8 +31,8 @@ MONITORING_GUIDE = Path(__file__).resolve().parents[3] / "docs/operate/monitorin
 ROUTING_KEY = "0123456789abcdef0123456789abcdef"
 EXIT_UNAVAILABLE = 3
 SPEEDUP = 5
-# With more deployments at once, the shortened health checks would slow Postgres enough to look like an outage.
-CONCURRENT_FAILURES = 4
+# With its shortened intervals, a deployment takes a third of a core. More at once would overload a slow machine.
+CONCURRENT_FAILURES = 2
 
 
 class PagerDuty(Receiver):
