@@ -28,6 +28,7 @@ pub mod interaction;
 pub mod intervals;
 pub mod judge;
 pub mod jwt;
+pub mod late_work;
 mod lock;
 pub mod lookup_wait;
 pub mod objects;
