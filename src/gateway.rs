@@ -6,6 +6,8 @@
 //! changed file, and `gateway/running.rs` stops the roles.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -422,13 +424,7 @@ impl Database {
                     hookgate_base::git_ignore::DATA,
                 );
                 let mut route = Route::from(&embedded.connect_options());
-                let folder =
-                    std::fs::canonicalize(&settings.data).unwrap_or_else(|_| settings.data.clone());
-                // As it is written, too, so that the working folder can be moved.
-                route.addresses = [&folder, &settings.data]
-                    .map(|path| path.display().to_string())
-                    .into();
-                route.addresses.dedup();
+                route.addresses = embedded_addresses(&settings.data);
                 (route, Some(embedded))
             }
         };
@@ -445,9 +441,38 @@ impl Database {
     }
 }
 
+/// The addresses of an embedded Postgres are its folder's full path and inode. A folder that is moved keeps the inode, and
+/// a copy in another folder has neither.
+fn embedded_addresses(data: &Path) -> Vec<String> {
+    let folder = std::fs::canonicalize(data).unwrap_or_else(|_| data.to_owned());
+    let mut addresses = vec![folder.display().to_string()];
+    if let Ok(metadata) = folder.metadata() {
+        addresses.push(format!("inode {}:{}", metadata.dev(), metadata.ino()));
+    }
+    addresses
+}
+
 #[cfg(test)]
 mod tests {
-    use super::Gateway;
+    use super::{Gateway, embedded_addresses};
+
+    #[test]
+    fn a_moved_data_folder_keeps_an_address_but_another_folder_shares_none() {
+        let parent = tempfile::tempdir().unwrap();
+        let [original, moved, other] =
+            ["original", "moved", "other"].map(|name| parent.path().join(name));
+        std::fs::create_dir(&original).unwrap();
+        std::fs::create_dir(&other).unwrap();
+        let known = embedded_addresses(&original);
+        std::fs::rename(&original, &moved).unwrap();
+
+        let is_known = |folder| {
+            let addresses = embedded_addresses(folder);
+            addresses.iter().any(|address| known.contains(address))
+        };
+        assert!(is_known(&moved));
+        assert!(!is_known(&other));
+    }
 
     #[test]
     fn a_gateway_without_a_configuration_listens_on_loopback_only() {

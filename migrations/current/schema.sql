@@ -754,7 +754,7 @@ $function$;
 -- Sources and handlers
 -- ====================================================================================================
 
--- One row, with the generation of the routing table and the global pause. Its lock serializes configuration changes.
+-- One row, with the generation of the routing table, the global pause and the addresses of the database. Its lock serializes configuration changes.
 create table hookgate.registry (
   one boolean not null default true,
   generation bigint not null,
@@ -763,6 +763,9 @@ create table hookgate.registry (
   paused_by text,
   paused_reason text,
   pause_ends jsonb not null default '{}'::jsonb,
+  production_addresses text[] not null default '{}'::text[],
+  copy_addresses text[],
+  database_run text,
   constraint registry_pkey PRIMARY KEY (one),
   constraint registry_one_check CHECK (one)
 );

@@ -124,6 +124,9 @@ pub(super) async fn restore(
             "The previous database is in {path}. Delete that folder when you no longer need it."
         ));
     }
+    screen.line(
+        "If the backup is of a data folder at another path, no jobs run until you run `hookgate config take-over`.",
+    );
     screen.line(format!(
         "What happened after {} is missing:",
         done.taken_at.as_deref().unwrap_or("the backup")

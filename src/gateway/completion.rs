@@ -14,6 +14,7 @@ use futures_util::stream::FuturesUnordered;
 use hookgate_base::intervals::scaled;
 use hookgate_base::{Stage, with_causes};
 use hookgate_config::Settings;
+use hookgate_config::findings::kinds;
 use hookgate_config_history::FileSettings;
 use hookgate_deliver as deliver;
 use hookgate_maintenance::key_rotation::{self, Unusable};
@@ -25,6 +26,7 @@ use hookgate_store::database::{self, Loss, Pools, Route, begin, query, single};
 use hookgate_store::outage;
 use hookgate_store::sql::config::history::filters;
 use hookgate_store::sql::config::{configuration, registry};
+use hookgate_store::sql::system::database_copy;
 use hookgate_store::sql::system::restore_counters::Incarnation;
 use sqlx::PgPool;
 
@@ -444,7 +446,8 @@ impl Completion {
             })
     }
 
-    /// Registers the sources if this process has the ingest role, and the handlers if it has the worker role.
+    /// Registers the sources if this process has the ingest role, and the handlers if it has the worker role. Also checks
+    /// whether the database is a copy.
     async fn declare(
         &self,
         pool: &PgPool,
@@ -475,11 +478,19 @@ impl Completion {
                 registry::advance_generation_after_restore(&mut tx).await?;
                 filters::record_reactivation(&mut tx, &file.fingerprint).await?;
             }
-            tx.commit().await
+            let addresses = &self.process.pools.addresses;
+            let copy = database_copy::record_addresses(&mut tx, addresses).await?;
+            tx.commit().await.map(|()| copy)
         };
-        declared
+        let copy = declared
             .await
-            .map_err(Error::database("sources and handlers can't be declared"))
+            .map_err(Error::database("sources and handlers can't be declared"))?;
+
+        if let Some(copy) = copy {
+            let advice = kinds::DATABASE_COPY.advice;
+            tracing::error!("database.copy: {}. {advice}", copy.summary());
+        }
+        Ok(())
     }
 
     /// Compares the file with the active configuration.

@@ -62,6 +62,15 @@ impl Testbed<'_> {
         self.remove(copy).await?;
         self.run(&format!("create database {copy} template {original}"))
             .await?;
+
+        // Hookgate would otherwise recognise the copy, and run none of its jobs. Other systems have no such table.
+        let forget_original = "\
+            do $$ begin update hookgate.registry set production_addresses = '{}';
+                  exception when undefined_table or undefined_column then null; end $$";
+        let pool = self.connect(copy).await?;
+        sqlx::query(forget_original).execute(&pool).await?;
+        pool.close().await;
+
         self.run("checkpoint").await
     }
 

@@ -2,6 +2,7 @@
 
 mod approvals;
 mod copied;
+mod jobs_of_copies;
 mod restored;
 
 use std::collections::BTreeMap;

@@ -37,10 +37,8 @@ impl RestoreFixture {
         let site = PostgresClusters::new().await;
         let port = server(&site, "main");
         let database = live(&site, port).await;
-        start(&toml(&database, SEALING), Vec::new())
-            .await
-            .shutdown()
-            .await;
+        let text = reach(&database)?;
+        start(&text, Vec::new()).await.shutdown().await;
         let yesterday = "update hookgate.data_keys set made_at = now() - interval '25 hours'";
         tool(
             &site,
@@ -48,7 +46,7 @@ impl RestoreFixture {
             &format!("psql -Xqc \"create table booked (); {yesterday}\"; {back_up}"),
         );
         let local_log = format!("log = 'local'\nfolder = {:?}", site.folder.join("log"));
-        let text = reach(&database)?.replace("log = 'off'", &local_log);
+        let text = text.replace("log = 'off'", &local_log);
         let gateway = start(&text, vec![handler()]).await;
         let fixture = Self {
             site,

@@ -45,9 +45,11 @@ impl RequestBody for TakeOverRequest {
     const EXAMPLE: &'static str = r#"{"plan": true}"#;
 }
 
-/// The intake logs and the archive of this process that belonged to another database.
+/// What a takeover covers.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct TakenOver {
+    /// If the database counted as a copy and ran no jobs, a sentence that names the original.
+    pub database: Option<String>,
     /// A sentence for each intake log or archive that names its previous owner.
     pub stores: Vec<String>,
 }

@@ -1,4 +1,5 @@
-//! `/configuration`: shows which configuration is active, and confirms a shorter retention.
+//! `/configuration`: shows which configuration is active, confirms a shorter retention, and makes a restored database
+//! production.
 
 use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
 use hookgate_config_history::announcement::{self, Announcement};
@@ -7,6 +8,7 @@ use hookgate_receive::ownership::OwnershipError;
 use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::config::{configuration as store, processes};
+use hookgate_store::sql::system::database_copy;
 
 use super::api::{Configuration, ConfirmRequest, KeptLimits, TakeOverRequest, TakenOver};
 
@@ -15,7 +17,7 @@ pub(crate) fn table(routes: Routes) -> Routes {
     routes
         .get("/configuration", "Shows the active configuration, and whether each process's configuration file matches it", &[], show)
         .post(Role::Admin, "/configuration/confirm", "Confirms a pending reduction of the retention period", confirm)
-        .post(Role::Admin, "/configuration/take-over", "Transfers ownership of another database's intake log and archive to this database", take_over)
+        .post(Role::Admin, "/configuration/take-over", "Makes a restored or moved database production: runs its jobs, and gives it the intake log and archive", take_over)
 }
 
 /// A store has no transactions, so each audit record follows its change.
@@ -44,7 +46,26 @@ async fn take_over(
         tx.commit().await?;
     }
 
+    let mut tx = begin(&operator.pool).await?;
+    let copy = database_copy::find(&mut tx).await?;
+    let database = copy.map(|copy| copy.summary());
+    if database.is_some() && !request.plan {
+        database_copy::take_over(&mut tx).await?;
+        let detail = serde_json::json!({ "was": database });
+        audit(
+            &mut tx,
+            &caller.name,
+            "config.take_over",
+            "database",
+            &detail,
+        )
+        .await?;
+    }
+    tx.commit().await?;
+    (operator.work_queued)();
+
     Ok(Json(TakenOver {
+        database,
         stores: foreign
             .iter()
             .map(|(_, sentence)| sentence.to_string())

@@ -22,7 +22,7 @@ pub(crate) enum Command {
         /// The confirmation code printed by `reload`, `status` and `config show`
         code: String,
     },
-    /// Take over the intake log and archive of a database that this one replaces; never run this on a copy
+    /// Make a restored or moved database production, so that it runs jobs and uses the intake log and archive; never run this in a restore drill
     TakeOver {
         /// Perform the takeover, instead of only listing what it covers
         #[arg(long)]
@@ -52,21 +52,23 @@ impl Run for Command {
                 let done = client
                     .post::<TakenOver>("configuration/take-over", &request)
                     .await?;
-                done.stores
-                    .iter()
-                    .for_each(|sentence| screen.line(format!("- {}", text(sentence))));
-                screen.line(match (done.stores.is_empty(), yes) {
-                    (true, _) => "Nothing was changed: this gateway has no intake log or archive of another database.",
-                    (false, true) => {
-                        "This database has them now. Spooled requests that the other has recorded stay there."
-                    }
+                let sentences: Vec<_> = done.database.iter().chain(&done.stores).collect();
+                if yes && !sentences.is_empty() {
+                    screen.line("Before the takeover:");
+                }
+                for sentence in &sentences {
+                    screen.line(format!("- {}", text(sentence)));
+                }
+                screen.line(match (sentences.is_empty(), yes) {
+                    (true, _) => "Nothing was changed: this database is production already.",
+                    (false, true) => "This database is production now.",
                     (false, false) => {
-                        "Nothing was changed. If the other database is still in use, taking over loses its spooled \
-                         requests. If it is gone for good, add --yes."
+                        "Nothing was changed. If the other database is still in use, taking over repeats its jobs and \
+                         loses its buffered webhooks. If it is gone for good, add --yes."
                     }
                 });
                 screen.value(&done);
-                if !yes && !done.stores.is_empty() {
+                if !yes && !sentences.is_empty() {
                     return Ok(Exit::No);
                 }
             }

@@ -78,6 +78,11 @@ declare! {
                  they are not webhooks, run `hookgate refusals dismiss --source {about}`")
         .link("refused?source={about}");
 
+    DATABASE_COPY = FindingKind::critical("database.copy", Stalled)
+        .meaning("The database was restored at a new address, so it [may be a \
+                  copy](../reference/backup.md#move-to-another-database). Webhooks are accepted, but no jobs run.")
+        .advice("If it is now your production database, run `hookgate config take-over`. A test copy needs no action");
+
     WORKERS_NONE = FindingKind::error("workers.none", Stalled)
         .event_after(60)
         .meaning("No worker is running.")

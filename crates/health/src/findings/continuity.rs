@@ -4,6 +4,7 @@ use hookgate_config::findings::kinds;
 use hookgate_receive::rejected::release::Receiving;
 use hookgate_store::sql::config::source_gaps::{self, Gap};
 use hookgate_store::sql::search::Stamp;
+use hookgate_store::sql::system::database_copy;
 use hookgate_store::sql::system::restore_counters::{self, DataLoss};
 use serde_json::json;
 use sqlx::PgConnection;
@@ -43,6 +44,20 @@ pub(super) async fn went_back(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
         .into_iter()
         .map(finding)
         .collect())
+}
+
+/// Reports that the database runs no jobs, because it may be a copy.
+pub(super) async fn copy(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
+    let copy = database_copy::find(conn).await?;
+    let finding = copy.map(|copy| Finding::new(&kinds::DATABASE_COPY, "database", copy.summary()));
+    Ok(Vec::from_iter(finding))
+}
+
+/// A copy does not reconcile, so its reconciliation is not overdue.
+pub(super) fn remove_overdue_repair_of_copy(found: &mut Vec<Finding>) {
+    if found.iter().any(|it| it.is(&kinds::DATABASE_COPY)) {
+        found.retain(|it| !it.is(&kinds::REPAIR_OVERDUE));
+    }
 }
 
 /// Reports the periods in which no gateway accepted a source's webhooks. A source has one finding for its short gaps and

@@ -76,6 +76,7 @@ async fn run_checks(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Res
     check!("partitions", database::partitions);
     check!("maintenance", database::maintenance);
     check!("restores", continuity::went_back);
+    check!("copies", continuity::copy);
     found.extend(continuity::foreign_stores(receiving));
     check!("downtime", continuity::gaps);
     check!("ingest", processes::no_ingest);
@@ -125,6 +126,7 @@ async fn run_checks(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Res
     check!("max_silence", sources::silent_too_long, receiving);
     check!("repair", repair::repair);
     check!("secrets", sources::unused_secrets, receiving);
+    continuity::remove_overdue_repair_of_copy(&mut found);
     let source_findings = found.split_off(first_source_finding);
 
     continuity::adjust_intake_advice(&mut found);

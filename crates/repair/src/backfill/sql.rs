@@ -39,6 +39,8 @@ pub(super) async fn claim(
            set claim = gen_random_uuid(), due_at = now() + $2 * interval '1 second'
          where id in (select id from hookgate.backfills
                        where state = 'running' and due_at <= now() and forward = any($1)
+                         -- A copy of the database must not write to production's tables.
+                         and (select copy_addresses is null from hookgate.registry)
                          for update skip locked)
         returning id, claim as token, forward, source, objects, accounts, plan, checkpoint, progress,
                   (select v.version from hookgate.api_versions v join hookgate.sources s on s.id = v.source

@@ -189,7 +189,8 @@ impl Claim {
 /// Leases up to `limit` of these sources, or of their endpoints, that are due. A source stays due during its turn, so that
 /// another gateway takes over when the lease ends.
 ///
-/// Gateways look for a source's late events only once `repaired_since` is set.
+/// Gateways look for a source's late events only once `repaired_since` is set. A copy of the database leases nothing,
+/// because it would ask providers to resend events to production.
 pub(crate) async fn claim(
     conn: &mut PgConnection,
     names: &[String],
@@ -204,6 +205,7 @@ pub(crate) async fn claim(
                      where s.id = r.source and f.name = any($1) and f.repaired_since is not null
                        and (s.template is null or r.is_on) offset 0) s
               where r.due_at <= now() and coalesce(greatest(r.leased_until, r.quiet_until) <= now(), true)
+                and (select copy_addresses is null from hookgate.registry)
               order by r.due_at limit $4 for no key update of r skip locked
          )
          update hookgate.repair_sources r

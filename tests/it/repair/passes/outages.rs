@@ -1,11 +1,12 @@
 //! Events that were missed in an outage, or lost with a database, come back.
 
 use futures_util::{StreamExt, stream};
+use serde_json::json;
 use sqlx::{AssertSqlSafe, ConnectOptions, Executor};
 
 use super::{FAST, RepairFixture, ago, count, ids};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, gateway_builder};
+use crate::support::gateway::{client, enable_housekeeping, gateway_builder};
 use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
@@ -138,7 +139,14 @@ async fn after_a_restore_repair_recovers_events_that_the_provider_lists_as_deliv
         database: backup,
         ..fixture
     };
-    let _gateway = fixture.gateway(FAST).await;
+    let gateway = fixture.gateway(FAST).await;
+    // The backup has a new address, so it counts as a copy at first.
+    let url = format!(
+        "http://{}/api/v1/configuration/take-over",
+        gateway.operator_addr().unwrap()
+    );
+    let request = client().post(url).json(&json!({ "plan": false }));
+    request.send().await.unwrap().error_for_status().unwrap();
     fixture.has_handled(&events).await;
     assert_eq!(fixture.recovered().await, 1);
 }

@@ -202,7 +202,8 @@ pub(crate) async fn inherit(
     sql!(query, old, new, handler, whole_source).run(conn).await
 }
 
-/// Updates `subscriptions.paused` from the pauses of all scopes. Writes only the rows that change.
+/// Updates `subscriptions.paused` from the pauses of all scopes. On a copy of the database, every subscription is paused.
+/// Writes only the rows that change.
 ///
 /// An endpoint's subscription has only the pauses of itself, its endpoint and its tenant, because the view `routes` adds
 /// those of its parent. So no endpoint is read unless it is or was paused in one of these ways.
@@ -212,7 +213,8 @@ pub(crate) async fn inherit(
 pub async fn resolve(conn: &mut PgConnection) -> sqlx::Result<()> {
     let query = "\
          update hookgate.subscriptions u set paused = w.paused
-           from (select u.id, coalesce(r.paused_at, s.paused_at, h.paused_at, u.paused_at, t.paused_at) is not null as paused
+           from (select u.id, coalesce(r.paused_at, s.paused_at, h.paused_at, u.paused_at, t.paused_at) is not null
+                              or r.copy_addresses is not null as paused
                    from hookgate.subscriptions u
                   cross join lateral (select paused_at, tenant from hookgate.sources where id = u.source offset 0) s
                    join hookgate.handlers h on h.id = u.handler

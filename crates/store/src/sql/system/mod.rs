@@ -2,6 +2,7 @@
 
 pub mod clock_corrections;
 pub mod conversions;
+pub mod database_copy;
 pub mod replication;
 pub mod restore_counters;
 pub(crate) mod schema;
