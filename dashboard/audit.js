@@ -59,6 +59,7 @@ const SENTENCES = {
   ],
   'handler.retry': ({ object, detail }) => [`chose “Retry now” for ${object}`, detail.retried === 0 && ', which changed nothing'],
   'handler.retire': ({ object }) => `retired the handler ${object}`,
+  'handler.replace': ({ object, detail }) => `replaced ${object} with ${detail.by}`,
   'handler.redrive': ({ object, detail }) => `moved ${many(detail.moved ?? 0, 'job')} from ${object} to ${detail.to}`,
   'handler.catch_up': ({ object, detail }) => `queued ${many(detail.queued ?? 0, 'missed event')} for ${object}`,
   'handler.dismiss': ({ object, detail }) => `dismissed ${many(detail.dismissed ?? 0, 'missed event')} of ${object}`,

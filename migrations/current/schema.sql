@@ -834,6 +834,8 @@ create table hookgate.handlers (
   key_name text,
   former_names text[] not null default '{}'::text[],
   destination text,
+  replaced_by integer[] not null default '{}'::integer[],
+  replaced_at timestamptz,
   constraint handlers_pkey PRIMARY KEY (id),
   constraint handlers_kind_check CHECK (kind = ANY (ARRAY['rust'::text, 'forward'::text, 'pull'::text])),
   constraint handlers_name_key UNIQUE (name),
@@ -1027,6 +1029,8 @@ create table hookgate.selection_gaps (
   dropped_since timestamptz,
   scripts uuid[],
   sources integer[],
+  is_correction boolean not null default false,
+  removed_secret_until timestamptz,
   constraint selection_gaps_pkey PRIMARY KEY (id)
 );
 
@@ -1040,6 +1044,7 @@ create table hookgate.missed_jobs (
   is_dropped boolean not null default false,
   closed_at timestamptz,
   event_type text,
+  reason text,
   constraint missed_jobs_pkey PRIMARY KEY (delivery, event, handler)
 );
 

@@ -22,6 +22,9 @@ pub const OPERATION: &str = "hookgate-operation-id";
 /// can still contain it.
 pub const URL_KEY_REMOVED: &str = "{url_key}";
 
+/// The header with which `hookgate send` marks a sample.
+pub const SAMPLE: &str = "hookgate-sample";
+
 /// Writes each name and value after its length (u32, little endian).
 pub fn encode(headers: &Headers) -> Vec<u8> {
     let mut out = Vec::with_capacity(1024);
@@ -40,6 +43,11 @@ pub fn decode(bytes: &[u8]) -> Headers {
     lines(bytes)
         .map(|(name, value)| (String::from_utf8_lossy(name), value))
         .collect()
+}
+
+/// Whether what [`encode`] wrote has a header with this name, which is in lower case.
+pub fn contains(bytes: &[u8], name: &str) -> bool {
+    lines(bytes).any(|(found, _)| found == name.as_bytes())
 }
 
 /// Like [`decode`], but borrows the names and values.

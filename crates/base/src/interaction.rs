@@ -13,3 +13,8 @@ pub fn is_interaction(provider: &str, body: &[u8]) -> bool {
         _ => false,
     }
 }
+
+/// Whether [`is_interaction`] can hold for this provider. It saves loading the bodies of other providers' requests.
+pub fn has_interactions(provider: &str) -> bool {
+    matches!(provider, "slack" | "discord")
+}

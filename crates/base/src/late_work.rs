@@ -148,10 +148,10 @@ pub fn decide(event: &LateEvent) -> Decision {
 
     let reason = match event.kind {
         _ if event.is_duplicate => return Decision::Skip(Reason::Duplicate),
-        Kind::Sample if !is_queued => return Decision::Skip(Reason::Sample),
+        Kind::Sample if event.cause == C::FirstHandler => return Decision::Skip(Reason::Sample),
         _ if event.was_attempted => Reason::Attempted,
         Kind::Interaction if !can_be_answered => Reason::Interaction,
-        _ if is_queued => return Decision::Run,
+        _ if is_queued && !event.is_overtaken => return Decision::Run,
         Kind::Command => Reason::Command,
         _ if event.is_conflict => Reason::Conflict,
         _ if event.went_elsewhere => Reason::OtherHandler,
@@ -184,7 +184,7 @@ mod tests {
     const TABLE: &[(&str, &str)] = &[
         ("webhook",                "run          run          run            run            run            excluded       unrouted"),
         ("webhook days_old",       "run          run          too_old        too_old        too_old        excluded       unrouted"),
-        ("webhook overtaken",      "run          run          overtaken      overtaken      overtaken      overtaken      overtaken"),
+        ("webhook overtaken",      "overtaken    overtaken    overtaken      overtaken      overtaken      overtaken      overtaken"),
         ("webhook removed_secret", "run          run          removed_secret removed_secret removed_secret removed_secret removed_secret"),
         ("webhook elsewhere",      "run          run          other_handler  other_handler  other_handler  other_handler  other_handler"),
         ("webhook conflict",       "run          run          conflict       conflict       conflict       conflict       conflict"),
@@ -192,10 +192,10 @@ mod tests {
         ("webhook duplicate",      "skip         skip         skip           skip           skip           skip           skip"),
         ("command",                "run          run          command        command        command        command        command"),
         ("command duplicate",      "skip         skip         skip           skip           skip           skip           skip"),
-        ("command overtaken",      "run          run          command        command        command        command        command"),
+        ("command overtaken",      "command      command      command        command        command        command        command"),
         ("interaction",            "run          run          interaction    run            run            excluded       unrouted"),
         ("interaction hours_old",  "interaction  interaction  interaction    interaction    interaction    interaction    interaction"),
-        ("sample",                 "run          run          skip           skip           skip           skip           skip"),
+        ("sample",                 "run          run          run            skip           run            excluded       unrouted"),
     ];
 
     fn event(cause: Cause, description: &str) -> LateEvent {

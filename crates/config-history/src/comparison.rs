@@ -128,6 +128,16 @@ impl Comparison {
                 continue;
             };
             self.orders.push(active_order(stored));
+            if let Some(successor) = stored
+                .replaced_by
+                .as_ref()
+                .and_then(|name| active.get(name))
+                && !stored.is_retired
+            {
+                self.has_other_routing = true;
+                self.add_successor(file, &handler.name, "is replaced by", successor);
+                continue;
+            }
 
             let has_other_digest = is_worker
                 && digests_differ(
@@ -214,15 +224,25 @@ impl Comparison {
                 continue;
             };
 
-            self.differences.push(format!(
-                "handler {name} is named {} in the active configuration",
-                renamed.name
-            ));
-            if file.runs(ProcessRole::Worker) && !renamed.is_retired {
-                self.competing_releases.push(renamed.release);
-                self.contested
-                    .push(Contested::renamed_handler(name, renamed));
-            }
+            self.add_successor(file, name, "is named", renamed);
+        }
+    }
+
+    fn add_successor(
+        &mut self,
+        file: &FileSettings,
+        name: &str,
+        relation: &str,
+        successor: &StoredHandler,
+    ) {
+        self.differences.push(format!(
+            "handler {name} {relation} {} in the active configuration",
+            successor.name
+        ));
+        if file.runs(ProcessRole::Worker) && !successor.is_retired {
+            self.competing_releases.push(successor.release);
+            self.contested
+                .push(Contested::succeeded_handler(name, successor));
         }
     }
 

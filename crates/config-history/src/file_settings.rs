@@ -38,6 +38,8 @@ pub struct FileSettings {
     pub(super) intake_folder: PathBuf,
     /// The sources that have a `repair` table. Default reconciliation does not count, because it may not work.
     pub(super) sources_with_repair: BTreeSet<String>,
+    /// The sources whose secrets are in the file.
+    pub(super) sources_with_secrets: Vec<String>,
     /// The ids under which the uses of the sources' secrets are stored.
     pub(super) secret_usage_ids: Vec<i32>,
     pub(super) limits: Limits,
@@ -73,6 +75,12 @@ impl FileSettings {
                 .sources
                 .values()
                 .filter(|source| source.repair.is_some())
+                .map(|source| source.name.to_string())
+                .collect(),
+            sources_with_secrets: config
+                .sources
+                .values()
+                .filter(|source| !source.keys.is_empty())
                 .map(|source| source.name.to_string())
                 .collect(),
             secret_usage_ids: secret_usage_ids(config),

@@ -26,6 +26,7 @@ mod proxies;
 mod reductions;
 pub mod removed_sources;
 mod renamed_handlers;
+mod replaced_forwards;
 pub mod report;
 mod revert;
 mod revisions;
@@ -39,7 +40,8 @@ use chrono::TimeDelta;
 use hookgate_config::{OUTBOX, ProcessRole, RetentionClass};
 use hookgate_store::registry;
 use hookgate_store::sql::config::configuration::{self as store, Limits};
-use hookgate_store::sql::config::history::filters;
+use hookgate_store::sql::config::handler_identity;
+use hookgate_store::sql::config::history::{filters, first_handlers};
 use hookgate_store::sql::config::registry::{self as registry_rows, HandlerRow, SourceRow};
 use hookgate_store::sql::retention::partitions;
 use sqlx::PgConnection;
@@ -148,7 +150,11 @@ async fn apply(
     )
     .await?;
     table_coverage::update(tx, file, &handlers).await?;
+    let before = handler_identity::all(tx).await?;
     registry::declare_on(tx, &sources, &handlers, file.release, &file.sources).await?;
+    replaced_forwards::record(tx, file, &before, &handlers, ignores_releases).await?;
+    first_handlers::note_removed_secrets(tx, &file.sources_with_secrets, &file.secret_usage_ids)
+        .await?;
     renamed_handlers::remember(tx, file, &handlers).await?;
     filters::open_gaps_after_restore(tx).await?;
 

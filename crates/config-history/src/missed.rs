@@ -5,6 +5,7 @@
 //! had a job, but `order = "latest"` or a script skipped that job. Only a replay runs dropped events.
 
 use chrono::{DateTime, Utc};
+use hookgate_base::late_work::Reason;
 use hookgate_store::sql::admin::replays::Queued;
 use hookgate_store::sql::config::history::gaps::{Candidate, Gap};
 use hookgate_store::sql::ordering::place::Place;
@@ -21,6 +22,8 @@ pub struct MissedEvent<'a> {
     pub event: i32,
     /// The event's correct type, if the stored one is wrong.
     pub new_type: Option<&'a str>,
+    /// Why it waits for an operator. `None` if it runs at once.
+    pub reason: Option<Reason>,
 }
 
 /// Records that these events missed a gap's handler.
@@ -30,14 +33,36 @@ pub async fn add(
     events: &[MissedEvent<'_>],
 ) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, event_type)
-         select $1, * from unnest($2::uuid[], $3::int[], $4::timestamptz[], $5::bool[], $6::text[]) on conflict do nothing";
+         insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, event_type, reason)
+         select $1, * from unnest($2::uuid[], $3::int[], $4::timestamptz[], $5::bool[], $6::text[], $7::text[])
+             on conflict do nothing";
     sql!(query, gap.handler_id)
         .bind_column(events, |missed| missed.delivery.id)
         .bind_column(events, |missed| missed.event)
         .bind_column(events, |missed| missed.delivery.received_at)
-        .bind_column(events, |missed| missed.delivery.is_doubtful)
+        .bind_column(events, |missed| {
+            missed
+                .reason
+                .as_ref()
+                .is_some_and(Reason::needs_confirmation)
+        })
         .bind_column(events, |missed| missed.new_type)
+        .bind_column(events, |missed| missed.reason.as_ref().map(Reason::as_str))
+        .run(conn)
+        .await
+}
+
+/// Puts the events of a delivery back that this transaction has [taken](take) off a handler's list.
+pub async fn put_back(
+    conn: &mut PgConnection,
+    handler: &str,
+    (delivery, events): (Uuid, &[i32]),
+    reason: &Reason,
+) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.missed_jobs set closed_at = null, reason = $4
+          where handler = (select id from hookgate.handlers where name = $1) and delivery = $2 and event = any($3)";
+    sql!(query, handler, delivery, events, reason.as_str())
         .run(conn)
         .await
 }
@@ -131,17 +156,17 @@ pub async fn oldest(
     .await
 }
 
-/// Returns those of these deliveries that run only if an operator confirms it.
-pub async fn doubtful_among(
+/// Returns why these deliveries wait, and whether they run only if an operator confirms it. Earlier releases stored no reason.
+pub async fn reasons(
     conn: &mut PgConnection,
     handler: &str,
     ids: &[Uuid],
-) -> sqlx::Result<Vec<Uuid>> {
+) -> sqlx::Result<Vec<(Uuid, Option<Reason>, bool)>> {
     let query = format!(
-        "select distinct delivery from hookgate.missed_jobs
-          where {OPEN} and is_doubtful and not is_dropped and delivery = any($2) order by 1"
+        "select distinct on (delivery) delivery, reason, is_doubtful from hookgate.missed_jobs
+          where {OPEN} and not is_dropped and delivery = any($2) order by delivery, is_doubtful desc"
     );
-    sql!(AssertSqlSafe(query), handler, ids).values(conn).await
+    sql!(AssertSqlSafe(query), handler, ids).all(conn).await
 }
 
 /// Takes these deliveries off a handler's list, and returns their events in order, with any new type. The caller has locked them.
@@ -213,17 +238,20 @@ pub struct Missed {
     pub events: i64,
     pub doubtful: i64,
     pub dropped: i64,
+    pub reasons: Vec<String>,
     pub oldest: Stamp,
     pub newest: Stamp,
 }
 
-/// The missed events of each handler that is not retired.
+/// The missed events of each handler that is neither retired nor replaced.
 pub async fn by_handler(conn: &mut PgConnection) -> sqlx::Result<Vec<Missed>> {
     let query = "\
          select h.name as handler, count(*) as events, count(*) filter (where m.is_dropped) as dropped,
                 count(*) filter (where m.is_doubtful and not m.is_dropped) as doubtful,
+                array_remove(array_agg(distinct m.reason) filter (where not m.is_dropped) || '{}'::text[], null) as reasons,
                 min(m.received_at) as oldest, max(m.received_at) as newest
            from hookgate.missed_jobs m join hookgate.handlers h on h.id = m.handler
-          where m.closed_at is null and h.retired_at is null group by h.name order by h.name";
+          where m.closed_at is null and h.retired_at is null and h.replaced_at is null
+          group by h.name order by h.name";
     sql!(query).all(conn).await
 }

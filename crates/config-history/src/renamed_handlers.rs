@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use hookgate_base::condition::Pattern;
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::config::handler_identity::{self, Identity};
 use hookgate_store::sql::config::registry::HandlerRow;
@@ -10,6 +9,7 @@ use serde_json::json;
 use sqlx::PgConnection;
 
 use crate::FileSettings;
+use crate::replaced_forwards::shares_events;
 
 /// Renames the stored handlers that `handlers` continue, and returns whether there were any. If a higher release has
 /// declared such a handler, it is removed from `handlers` instead, unless `ignores_releases` is set.
@@ -80,7 +80,12 @@ fn find<'a>(
     let is_same_forward = |old: &Identity, new: &HandlerRow| {
         let has_same_destination =
             old.destination.is_some() && old.destination.as_deref() == destination(&new.name);
-        has_same_destination && !old.is_retired && shares_events(old, new)
+        let has_same_selection = old.sources == new.from && old.condition == new.routing.when;
+        has_same_destination
+            && has_same_selection
+            && !old.is_retired
+            && !old.is_replaced
+            && shares_events(old, new)
     };
     pairs.extend(unique_pairs(&removed, &added, is_same_forward));
     pairs
@@ -93,20 +98,6 @@ fn is_named(old: &Identity, new: &HandlerRow) -> bool {
         .as_ref()
         .is_some_and(|name| *name == old.name || old.former_names.contains(name));
     is_declared || old.kind == new.kind && old.former_names.contains(&new.name)
-}
-
-/// Gateways with different files may each send other events to the same destination.
-fn shares_events(old: &Identity, new: &HandlerRow) -> bool {
-    let covers =
-        |pattern: &str, other: &str| pattern.parse::<Pattern>().is_ok_and(|it| it.matches(other));
-    let overlaps = |one: &String| {
-        new.patterns
-            .iter()
-            .any(|other| covers(one, other) || covers(other, one))
-    };
-    old.sources == new.from
-        && old.condition == new.routing.when
-        && old.patterns.iter().any(overlaps)
 }
 
 fn unique_pairs<'a>(
@@ -130,12 +121,12 @@ fn unique_pairs<'a>(
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    const DESTINATION: &str = "app";
+    pub(crate) const DESTINATION: &str = "app";
 
-    fn stored(name: &str, events: &str) -> Identity {
+    pub(crate) fn stored(name: &str, events: &str) -> Identity {
         Identity {
             name: name.to_owned(),
             kind: "forward".to_owned(),
@@ -146,7 +137,7 @@ mod tests {
         }
     }
 
-    fn forward(name: &str, events: &str) -> HandlerRow {
+    pub(crate) fn forward(name: &str, events: &str) -> HandlerRow {
         HandlerRow {
             name: name.to_owned(),
             kind: "forward",

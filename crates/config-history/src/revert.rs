@@ -93,10 +93,10 @@ impl Contested {
         }
     }
 
-    /// A handler that has the name `former_name` in the process's file.
-    pub(super) fn renamed_handler(former_name: &str, it: &StoredHandler) -> Self {
+    /// The handler `name` of the process's file, which has been renamed to `it` or replaced by `it`.
+    pub(super) fn succeeded_handler(name: &str, it: &StoredHandler) -> Self {
         Self {
-            part: Part::Handler(former_name.to_owned()),
+            part: Part::Handler(name.to_owned()),
             ..Self::handler(it)
         }
     }

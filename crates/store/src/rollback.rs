@@ -6,6 +6,8 @@
 //! [`crate::sql::config::history`] loads the inputs and stores the results.
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::condition::Pattern;
+use hookgate_base::late_work::Cause;
 use sqlx::FromRow;
 
 /// How far back a scan goes. A setting that lasted longer was intended.
@@ -25,14 +27,38 @@ pub(crate) struct Activation {
     pub(crate) is_revert: bool,
 }
 
-/// A handler that gets another filter, or returns from retirement. A filter is the handler's `from`,
+/// A handler that gets another filter, or returns after it was retired or replaced. A filter is the handler's `from`,
 /// `events` and `when`, as JSON text.
-#[derive(Debug, FromRow)]
+#[derive(Debug, Default, FromRow)]
 pub(crate) struct FilterChange {
     pub(crate) handler: i32,
     pub(crate) before: String,
     pub(crate) after: String,
+    /// When `before` became active.
+    pub(crate) selected_at: DateTime<Utc>,
     pub(crate) retired_at: Option<DateTime<Utc>>,
+    pub(crate) replaced_at: Option<DateTime<Utc>>,
+    /// The entries of `events` that the change removes.
+    pub(crate) removed_types: Vec<String>,
+    pub(crate) adds_types: bool,
+    /// The event types that have succeeded in the handler, or `None` if nothing has.
+    pub(crate) accepted_types: Option<Vec<String>>,
+}
+
+impl FilterChange {
+    /// Whether `events` was probably wrong. Otherwise the handler just subscribes to more types from now on.
+    fn corrects_types(&self) -> bool {
+        let Some(accepted) = &self.accepted_types else {
+            return self.adds_types;
+        };
+        let has_matched = |entry: &String| {
+            let pattern = entry.parse::<Pattern>();
+            pattern.is_ok_and(|pattern| accepted.iter().any(|name| pattern.matches(name)))
+        };
+        self.adds_types
+            && !self.removed_types.is_empty()
+            && !self.removed_types.iter().any(has_matched)
+    }
 }
 
 /// A filter that a handler used to have.
@@ -41,7 +67,7 @@ pub(crate) struct FormerFilter {
     pub(crate) handler: i32,
     pub(crate) filter: String,
     pub(crate) ended_at: DateTime<Utc>,
-    /// Whether an automatic revert ended it.
+    /// Whether a rollback ended it: an automatic revert, or the return of an earlier filter.
     pub(crate) is_reverted: bool,
 }
 
@@ -52,103 +78,77 @@ pub(crate) struct FilterGap<'a> {
     pub(crate) before: &'a str,
     pub(crate) after: &'a str,
     pub(crate) began_at: DateTime<Utc>,
-    /// Whether the events were certainly wanted. Otherwise they wait for an operator.
-    pub(crate) runs_automatically: bool,
+    pub(crate) cause: Cause,
 }
 
-/// Returns the gaps that these changes end. `history` has the former filters of the changed handlers.
-/// `unrecorded` has the filters of other handlers that became active again without a scan.
+/// Returns the gaps that this change ends. `history` has former filters of any handlers.
 pub(crate) fn filter_gaps<'a>(
     activation: &Activation,
-    changes: &'a [FilterChange],
+    change: &'a FilterChange,
     history: &'a [FormerFilter],
-    unrecorded: &'a [FormerFilter],
 ) -> Vec<FilterGap<'a>> {
-    let mut gaps = Vec::new();
-
-    for change in changes {
-        let own_history: Vec<&FormerFilter> = history
-            .iter()
-            .filter(|former| former.handler == change.handler)
-            .collect();
-        for &former in &own_history {
-            gaps.push(gap_since_former_filter(activation, change, former));
-        }
-        gaps.extend(gap_while_retired(change));
-        gaps.extend(gap_before_revert(activation, change, &own_history));
-    }
-
-    for former in unrecorded {
-        gaps.push(FilterGap {
-            handler: former.handler,
-            before: &former.filter,
-            after: &former.filter,
-            began_at: former.ended_at,
-            runs_automatically: false,
-        });
-    }
-
-    gaps.retain(|gap| gap.runs_automatically || gap.began_at > activation.now - MAX_HISTORY_AGE);
-    gaps
-}
-
-fn gap_since_former_filter<'a>(
-    activation: &Activation,
-    change: &'a FilterChange,
-    former: &'a FormerFilter,
-) -> FilterGap<'a> {
-    let was_restarting = former.is_reverted && former.ended_at > activation.now - MAX_RESTART_TIME;
-    let ran_throughout = activation
-        .running_since
-        .is_some_and(|since| since < former.ended_at);
-
-    FilterGap {
+    let gap = |before: &'a str, began_at, cause| FilterGap {
         handler: change.handler,
-        before: &former.filter,
-        after: &change.after,
-        began_at: former.ended_at,
-        runs_automatically: change.retired_at.is_none() && (was_restarting || ran_throughout),
-    }
-}
-
-fn gap_while_retired(change: &FilterChange) -> Option<FilterGap<'_>> {
-    Some(FilterGap {
-        handler: change.handler,
-        before: &change.before,
-        after: &change.after,
-        began_at: change.retired_at?,
-        runs_automatically: false,
-    })
-}
-
-/// The time for which a running process waited for its file to become active.
-fn gap_before_revert<'a>(
-    activation: &Activation,
-    change: &'a FilterChange,
-    history: &[&FormerFilter],
-) -> Option<FilterGap<'a>> {
-    if !activation.is_revert {
-        return None;
-    }
-
-    // Stay within the age limit, so that a long wait is shortened and not discarded.
-    let earliest = activation.now - MAX_HISTORY_AGE + TimeDelta::minutes(1);
-    let began_at = activation.running_since?.max(earliest);
-
-    let was_active_meanwhile = history
-        .iter()
-        .any(|former| former.filter == change.after && former.ended_at > began_at);
-    if was_active_meanwhile {
-        return None;
-    }
-
-    Some(FilterGap {
-        handler: change.handler,
-        before: &change.after,
+        before,
         after: &change.after,
         began_at,
-        runs_automatically: began_at > activation.now - MAX_RESTART_TIME,
-    })
+        cause,
+    };
+    let rollback_if = |is_certain: bool| match is_certain && change.retired_at.is_none() {
+        true => Cause::Rollback,
+        false => Cause::RestoredFilter,
+    };
+    let own_history = history
+        .iter()
+        .filter(|former| former.handler == change.handler);
+    let same_filter = own_history
+        .clone()
+        .find(|former| former.filter == change.after);
+    // A long period is shortened to this, so that it is not discarded below.
+    let earliest = activation.now - MAX_HISTORY_AGE + TimeDelta::minutes(1);
+
+    let mut gaps = Vec::new();
+    for former in own_history {
+        let ran_throughout = activation
+            .running_since
+            .is_some_and(|since| since < former.ended_at);
+        gaps.push(gap(
+            &former.filter,
+            former.ended_at,
+            rollback_if(former.is_reverted || ran_throughout),
+        ));
+    }
+    if let Some(absent_since) = change.replaced_at.or(change.retired_at) {
+        gaps.push(gap(&change.before, absent_since, rollback_if(true)));
+    }
+
+    if activation.is_revert {
+        // The time for which a running process waited for its file to become active.
+        if let Some(began_at) = activation.running_since.map(|since| since.max(earliest))
+            && same_filter.is_none_or(|former| former.ended_at <= began_at)
+        {
+            gaps.push(gap(
+                &change.after,
+                began_at,
+                rollback_if(began_at > activation.now - MAX_RESTART_TIME),
+            ));
+        }
+    } else if same_filter.is_none() && change.corrects_types() {
+        gaps.push(gap(
+            &change.after,
+            change.selected_at.max(earliest),
+            Cause::CorrectedFilter,
+        ));
+    }
+
+    // A filter that lasted longer was intended, unless a process has been waiting for its own all along.
+    let has_waited = |gap: &FilterGap<'_>| {
+        activation
+            .running_since
+            .is_some_and(|since| since < gap.began_at)
+    };
+    gaps.retain(|gap| gap.began_at > activation.now - MAX_HISTORY_AGE || has_waited(gap));
+    gaps
 }
 
 /// A skip rule that no process uses any more, and its successor. A skip rule is a setting that can end

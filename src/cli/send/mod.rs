@@ -222,11 +222,14 @@ impl Plan<'_> {
                 || "no id".to_owned(),
                 |id| format!("event {}", sanitize(id)),
             );
-            let sent = if self.args.tamper {
+            let mut sent = if self.args.tamper {
                 request.clone().tampered(provider)
             } else {
                 request.clone()
             };
+            if self.data.is_none() {
+                sent.headers.push(hookgate_base::headers::SAMPLE, "true");
+            }
             let answer = post(&http, &self.to, sent).await?;
             if let Some(sent_id) = &self.sent_id
                 && n == 0

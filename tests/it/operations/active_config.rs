@@ -3,6 +3,7 @@
 
 mod checking;
 mod incomplete_files;
+mod late_work;
 mod renames;
 mod retention;
 mod rollbacks;

@@ -214,8 +214,8 @@ fn moved(done: &Handover) -> String {
     );
     if done.left > 0 {
         line += &format!(
-            " {} stay: {to} does not take their event type, their payload is gone, nobody approved them, or they may have had an \
-             effect that {to} would repeat.",
+            " {} stay: {to} does not subscribe to their events, their payload is gone, nobody approved them, or they may have had an \
+             effect that {to} would repeat. `hookgate handlers retire {from}` cancels them.",
             done.left
         );
     }
@@ -232,11 +232,7 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
         (done.dismissed, "dismissed"),
         (done.gone, "expired or erased, and can't run"),
         (done.left, "on the list"),
-        (
-            done.doubtful,
-            "in doubt, because a run could repeat an effect. This applies to API commands, conflicts, and events \
-             that went to a newer, changed or removed handler, which may have done the same work (--yes runs these)",
-        ),
+        (done.doubtful, "in doubt, and run only with --yes"),
     ];
     let line = |(count, what)| {
         format!(
@@ -257,11 +253,16 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
     }
 
     for id in &done.deliveries {
-        let mut command = format!("  hookgate deliveries show {id}");
-        if done.doubtful_deliveries.contains(id) {
-            command += "    # in doubt";
-        }
-        lines.push(command);
+        let doubt = done.doubtful_deliveries.contains(id).then_some("in doubt");
+        let listed = done.reasons.iter().find(|listed| listed.id == *id);
+        let notes: Vec<&str> = doubt
+            .into_iter()
+            .chain(listed.map(|listed| listed.reason.explanation()))
+            .collect();
+        lines.push(match notes.is_empty() {
+            true => format!("  hookgate deliveries show {id}"),
+            false => format!("  hookgate deliveries show {id}    # {}", notes.join(": ")),
+        });
     }
 
     if done.dropped > 0 {
@@ -300,6 +301,8 @@ fn state(listed: &Handler, breakers: &[ApiResponse<Breaker>]) -> String {
         .any(|breaker| breaker.state != BreakerState::Closed && breaker.name.ends_with(&own));
     if let Some(at) = &handler.retired_at {
         format!("retired {}", text(at))
+    } else if !handler.replaced_by.is_empty() {
+        format!("replaced by {}", text(&handler.replaced_by.join(", ")))
     } else if let Some(unserved) = &handler.handler_unserved {
         format!(
             "unserved since {}: {}",

@@ -123,8 +123,8 @@ declare! {
         .explained_by(&[Stalled])
         .meaning("No worker has run this handler for a minute. It is only a notice if no jobs are waiting, or if a \
                   higher `registry.release` has removed the forward.")
-        .advice("Start a worker that has this handler. If another has replaced it, run `hookgate handlers redrive {about} \
-                 --to NEW`. If you removed it, run `hookgate handlers retire {about}`")
+        .advice("Start a worker that has this handler. If you removed it, cancel its jobs with `hookgate handlers retire \
+                 {about}`")
         .link("handlers/{about}");
 
     LANE_HALTED = FindingKind::error("lane.halted", HandlerFailing)
@@ -311,8 +311,8 @@ declare! {
         .link("deliveries?source={about}&state=conflict");
 
     HANDLER_MISSED = FindingKind::error("handler.missed", MissingEvents)
-        .meaning("Events [missed a handler](../reference/configuration-changes.md#events-that-missed-a-handler) before it \
-                  existed or while another configuration was active. The finding lasts until you run or dismiss them.")
+        .meaning("Events [missed a handler](../reference/configuration-changes.md#events-that-missed-a-handler) and did \
+                  not run by themselves. The finding lasts until you run or dismiss them.")
         .advice("Run them with `hookgate handlers catch-up {about}`, or dismiss them with `hookgate handlers \
                  catch-up {about} --dismiss`")
         .link("handlers/{about}");

@@ -110,7 +110,7 @@ async fn run_checks(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Res
     check!("long pauses", long_pauses::find);
 
     // This must follow all checks of handlers, because it changes their findings.
-    if let Err(error) = removed_handlers::downgrade(&mut *conn, &mut found).await {
+    if let Err(error) = removed_handlers::revise(&mut *conn, &mut found).await {
         found.extend(not_checked("removed handlers", error)?);
     }
     roll_back(conn).await?;

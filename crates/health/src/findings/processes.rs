@@ -13,6 +13,7 @@ use serde_json::json;
 use sqlx::PgConnection;
 
 use super::{Finding, sql as facts};
+use hookgate_base::late_work::Reason;
 use hookgate_config_history::missed::{self, Missed};
 use hookgate_config_history::report::{self, About, Notice};
 
@@ -119,20 +120,25 @@ pub(super) async fn missed_events(conn: &mut PgConnection) -> sqlx::Result<Vec<F
                        events,
                        doubtful,
                        dropped,
+                       reasons,
                        oldest,
                        newest,
                    }| {
         let [from, to] = [oldest, newest].map(|at| at.0.format("%Y-%m-%d %H:%M:%S"));
         let mut summary = format!(
-            "{} handler {handler} before it existed or while another configuration was active (received from {from} to {to} UTC)",
+            "{} handler {handler} (received from {from} to {to} UTC)",
             counted(events, "event missed", "events missed")
         );
+        if let [reason] = reasons.as_slice() {
+            let each = if events == 1 { "It" } else { "Each" };
+            summary += &format!(
+                ". {each} waits for you because {}",
+                Reason::from(reason.clone()).explanation()
+            );
+        }
         let command = format!("hookgate handlers catch-up {handler}");
         let mut run = format!("Run them with `{command}`");
         if doubtful > 0 {
-            summary += &format!(
-                "; {doubtful} may repeat an effect (commands, conflicts, or events that went to a new or changed handler)"
-            );
             run =
                 format!("Check them with `{command} --plan`, then run them with `{command} --yes`");
         }

@@ -1,55 +1,88 @@
-//! Reports a handler that a newer release has removed as a notice, instead of an incident.
+//! Revises the findings about handlers that have no worker.
 //!
-//! Its jobs keep queuing, so that a rollback loses nothing. They have no worker and become late, but that is intended.
+//! If another handler has taken the place of one, the advice is to move its jobs there. Otherwise, a forward that a newer
+//! release has removed is only a notice: its jobs keep queuing, so that a rollback loses nothing.
 
-use chrono::{DateTime, Utc};
 use hookgate_base::counted;
 use hookgate_config::findings::{IncidentKind, kinds};
 use hookgate_store::sql::config::former_names::PAIRS;
 use hookgate_store::sql::config::processes::RUNNING;
-use hookgate_store::sql::retention::partitions::first_id_at;
 use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::Finding;
 
 #[derive(Debug, FromRow)]
-struct Removed {
-    id: i32,
+struct Unserved {
     name: String,
-    /// When a handler was added that may be this one under a new name.
-    renamed_at: Option<DateTime<Utc>>,
+    /// The handlers that have replaced it, or that may be it under a new name and lack some of its jobs.
+    successors: Vec<String>,
+    is_replaced: bool,
+    /// Whether the files of all running processes have dropped it. That never holds for a Rust handler, which may belong
+    /// to another program.
+    is_removed: bool,
 }
 
-pub(super) async fn downgrade(
-    conn: &mut PgConnection,
-    found: &mut Vec<Finding>,
-) -> sqlx::Result<()> {
+pub(super) async fn revise(conn: &mut PgConnection, found: &mut Vec<Finding>) -> sqlx::Result<()> {
     let is_failing =
         |finding: &Finding| finding.incident_kind() == Some(IncidentKind::HandlerFailing);
-    if !found.iter().any(is_failing) {
+    if !found
+        .iter()
+        .any(|finding| is_failing(finding) || finding.is(&kinds::JOB_DEAD))
+    {
         return Ok(());
     }
 
-    for handler in removed(conn).await? {
-        // After a rename, only the old name has the jobs of earlier events. An operator has to move them.
-        if let Some(renamed_at) = handler.renamed_at
-            && has_jobs_before(conn, handler.id, renamed_at).await?
-        {
-            continue;
+    for handler in unserved(conn).await? {
+        if !handler.successors.is_empty() {
+            let needs_moving = |finding: &Finding| {
+                finding.is(&kinds::HANDLER_UNSERVED)
+                    || handler.is_replaced && (is_failing(finding) || finding.is(&kinds::JOB_DEAD))
+            };
+            for finding in found
+                .iter_mut()
+                .filter(|it| it.subject() == handler.name && needs_moving(it))
+            {
+                finding.advice = advice_to_move(&handler);
+            }
+        } else if handler.is_removed {
+            let symptoms: Vec<Finding> = found
+                .extract_if(.., |finding| {
+                    is_failing(finding) && finding.subject() == handler.name
+                })
+                .collect();
+            let unserved = symptoms
+                .into_iter()
+                .find(|finding| finding.is(&kinds::HANDLER_UNSERVED));
+            found.extend(unserved.map(to_notice));
         }
-
-        let symptoms: Vec<Finding> = found
-            .extract_if(.., |finding| {
-                is_failing(finding) && finding.subject() == handler.name
-            })
-            .collect();
-        let unserved = symptoms
-            .into_iter()
-            .find(|finding| finding.is(&kinds::HANDLER_UNSERVED));
-        found.extend(unserved.map(to_notice));
     }
     Ok(())
+}
+
+fn advice_to_move(
+    Unserved {
+        name,
+        successors,
+        is_replaced,
+        ..
+    }: &Unserved,
+) -> String {
+    let commands: Vec<String> = successors
+        .iter()
+        .map(|to| format!("`hookgate handlers redrive {name} --to {to}`"))
+        .collect();
+    if *is_replaced {
+        let commands = commands.join(" and ");
+        format!(
+            "This forward was replaced, and these jobs have been attempted or are outdated, or no forward takes them. Move them with {commands}"
+        )
+    } else {
+        let commands = commands.join(" or ");
+        format!(
+            "Start a worker that has this handler. If a newer handler has replaced it, move its jobs with {commands}"
+        )
+    }
 }
 
 fn to_notice(unserved: Finding) -> Finding {
@@ -70,30 +103,23 @@ fn to_notice(unserved: Finding) -> Finding {
     .notice()
 }
 
-/// The handlers that have no worker, and that the files of all running processes have dropped. Rust handlers are left
-/// out, because they may belong to another program, which has stopped.
-async fn removed(conn: &mut PgConnection) -> sqlx::Result<Vec<Removed>> {
+async fn unserved(conn: &mut PgConnection) -> sqlx::Result<Vec<Unserved>> {
+    let first_later_id = "(lpad(to_hex((extract(epoch from n.created_at) * 1000)::bigint), 12, '0') || repeat('0', 20))::uuid";
     let query = format!(
-        "select h.id, h.name,
-                (select min(n.created_at) from ({PAIRS}) p join hookgate.handlers n on n.id = p.handler
-                  where p.former = h.id and n.release > h.release) as renamed_at
-           from hookgate.handlers h
-          where h.kind <> 'rust' and h.unserved_since is not null
-            and h.release < (select min(release) from hookgate.processes where {RUNNING})
-            -- A process without workers may have a file without handlers.
-            and exists (select from hookgate.processes where {RUNNING} and 'worker' = any(roles))"
+        "select h.name, h.replaced_at is not null as is_replaced,
+                array(select n.name from hookgate.handlers n
+                       where n.retired_at is null and n.replaced_at is null
+                         and case when h.replaced_at is not null then n.id = any(h.replaced_by)
+                                  else (n.id, h.id) in ({PAIRS})
+                                       and exists (select from hookgate.jobs j
+                                                    where j.delivery < {first_later_id}
+                                                      and (select handler from hookgate.subscriptions
+                                                            where id = j.subscription) = h.id) end
+                       order by n.name) as successors,
+                h.kind <> 'rust' and coalesce(h.release < (select min(release) from hookgate.processes where {RUNNING}), false)
+                -- A process without workers may have a file without handlers.
+                and exists (select from hookgate.processes where {RUNNING} and 'worker' = any(roles)) as is_removed
+           from hookgate.handlers h where h.unserved_since is not null"
     );
     sql!(AssertSqlSafe(query)).all(conn).await
-}
-
-async fn has_jobs_before(
-    conn: &mut PgConnection,
-    handler: i32,
-    time: DateTime<Utc>,
-) -> sqlx::Result<bool> {
-    let query = "\
-         select exists (select from hookgate.jobs j
-                         where j.delivery < $2
-                           and (select handler from hookgate.subscriptions where id = j.subscription) = $1)";
-    sql!(query, handler, first_id_at(time)).value(conn).await
 }

@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 use hookgate_api::RequestBody;
 use hookgate_api::confirmation::Confirmation;
+use hookgate_base::late_work::Reason;
 use hookgate_base::states;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
@@ -111,6 +112,9 @@ pub struct DeclaredHandler {
     pub(crate) respond: bool,
     pub release: i64,
     pub retired_at: Option<Stamp>,
+    /// The forwards that have replaced this one, which then gets no new events.
+    #[serde(default)]
+    pub replaced_by: Vec<String>,
     /// The sources that the handler is subscribed to.
     pub sources: Vec<String>,
     /// The sources whose events the handler can't process now, because a pause applies.
@@ -260,8 +264,7 @@ pub struct CaughtUp {
     pub gone: i64,
     /// The number of events that are still on the list.
     pub left: i64,
-    /// The number of remaining events that may repeat an effect if they run: commands, conflicts, and events that went
-    /// to a handler which was added or changed in the meantime.
+    /// The number of remaining events that could repeat an effect, or have one that nobody asked for.
     pub doubtful: i64,
     /// The number of remaining events that were skipped by the other configuration's `order` or script. Only a replay
     /// runs them.
@@ -271,9 +274,18 @@ pub struct CaughtUp {
     /// Those of `deliveries` that have a `doubtful` event.
     #[serde(default)]
     pub doubtful_deliveries: Vec<Uuid>,
+    /// Why each of `deliveries` did not run by itself.
+    #[serde(default)]
+    pub reasons: Vec<MissedDelivery>,
     /// Whether more events remain to be run. If true, repeat the request.
     pub more: bool,
     /// Set by a dry run. Send it with the real request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirmation: Option<Confirmation>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct MissedDelivery {
+    pub id: Uuid,
+    pub reason: Reason,
 }

@@ -4,6 +4,9 @@
 //! [`super::rescan`] finds these events and lists them in the table `missed_jobs`. Each one either gets its
 //! first job, ordered by when it was received, or stays on the list, which `status` reports.
 
+use std::collections::HashMap;
+
+use hookgate_base::late_work::{Decision, LateEvent, decide};
 use hookgate_base::sealing::DataKeys;
 use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, query, single};
@@ -11,6 +14,7 @@ use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::admin::replays::{self, Queued};
 use hookgate_store::sql::config::history::extraction;
 use hookgate_store::sql::config::registry;
+use hookgate_store::sql::ordering::place::{LaneProgress, Place};
 use hookgate_store::sql::queue::lanes;
 use hookgate_store::sql::record::NewJob;
 use hookgate_store::sql::requests::deliveries::{self, Stored};
@@ -18,7 +22,7 @@ use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use super::api::{CatchUpRequest, CaughtUp};
+use super::api::{CatchUpRequest, CaughtUp, MissedDelivery};
 use crate::replay::{job, order_by_object};
 use crate::{MAX_BATCHES_PER_CALL, must_exist};
 use hookgate_api::ApiError;
@@ -38,6 +42,14 @@ pub(super) struct QueueCounts {
     gone: i64,
 }
 
+/// Who runs missed events.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Initiator<'a> {
+    Operator(&'a str),
+    /// The scan, with what it knows about each delivery.
+    Scan(&'a HashMap<Uuid, LateEvent>),
+}
+
 /// Creates a handler's jobs for the listed events of these deliveries. The caller holds the registry's
 /// shared lock.
 pub(super) async fn queue_missed(
@@ -45,7 +57,7 @@ pub(super) async fn queue_missed(
     keys: &DataKeys,
     handler: &str,
     ids: &[Uuid],
-    actor: &str,
+    initiator: Initiator<'_>,
 ) -> sqlx::Result<QueueCounts> {
     if ids.is_empty() || registry::is_retired(tx, handler).await? {
         return Ok(QueueCounts::default());
@@ -116,6 +128,13 @@ pub(super) async fn queue_missed(
         &jobs.iter().map(|(job, _)| job).collect::<Vec<_>>(),
     )
     .await?;
+    let actor = match initiator {
+        Initiator::Operator(name) => name,
+        Initiator::Scan(known) => {
+            jobs = without_overtaken(tx, handler, known, jobs).await?;
+            "maintenance"
+        }
+    };
     let queued: Vec<_> = jobs
         .iter()
         .map(|(job, place)| Queued {
@@ -125,7 +144,10 @@ pub(super) async fn queue_missed(
         .collect();
     replays::queue(tx, &queued).await?;
 
-    let queued = events.len() as i64;
+    let queued = jobs
+        .iter()
+        .map(|(job, _)| events_of(job).len() as i64)
+        .sum::<i64>();
     if queued + gone > 0 {
         audit(
             tx,
@@ -137,6 +159,41 @@ pub(super) async fn queue_missed(
         .await?;
     }
     Ok(QueueCounts { queued, gone })
+}
+
+fn events_of(job: &NewJob) -> &[i32] {
+    job.elements
+        .as_deref()
+        .unwrap_or(std::slice::from_ref(&job.event))
+}
+
+/// Decides again about the jobs whose lanes have run a later event, and puts those that must wait back on the list. The
+/// caller has locked the lanes.
+async fn without_overtaken(
+    tx: &mut PgConnection,
+    handler: &str,
+    known: &HashMap<Uuid, LateEvent>,
+    jobs: Vec<(NewJob, Place)>,
+) -> sqlx::Result<Vec<(NewJob, Place)>> {
+    let new_jobs: Vec<&NewJob> = jobs.iter().map(|(job, _)| job).collect();
+    let progress = LaneProgress::load(tx, &new_jobs).await?;
+
+    let mut remaining = Vec::new();
+    for (job, place) in jobs {
+        let is_overtaken = progress.has_overtaken(&job, place.received_at);
+        match known.get(&job.delivery).map(|late| {
+            decide(&LateEvent {
+                is_overtaken,
+                ..*late
+            })
+        }) {
+            Some(Decision::Ask(reason)) => {
+                missed::put_back(tx, handler, (job.delivery, events_of(&job)), &reason).await?;
+            }
+            _ => remaining.push((job, place)),
+        }
+    }
+    Ok(remaining)
 }
 
 /// Runs or dismisses the events on a handler's list. Transaction: each batch commits together with its audit record.
@@ -190,7 +247,7 @@ pub(super) async fn catch_up(
         }
 
         let ids = missed::oldest(&mut tx, handler, (request.force, false), BATCH_SIZE).await?;
-        let counts = queue_missed(&mut tx, keys, handler, &ids, actor).await?;
+        let counts = queue_missed(&mut tx, keys, handler, &ids, Initiator::Operator(actor)).await?;
         tx.commit().await?;
 
         done.queued += counts.queued;
@@ -214,8 +271,13 @@ pub(super) async fn catch_up(
     {
         (done.left, done.doubtful, done.dropped) = (left.events, left.doubtful, left.dropped);
         done.deliveries = missed::oldest(&mut conn, handler, (true, true), MAX_LISTED).await?;
-        done.doubtful_deliveries =
-            missed::doubtful_among(&mut conn, handler, &done.deliveries).await?;
+        for (id, reason, is_doubtful) in
+            missed::reasons(&mut conn, handler, &done.deliveries).await?
+        {
+            done.doubtful_deliveries.extend(is_doubtful.then_some(id));
+            done.reasons
+                .extend(reason.map(|reason| MissedDelivery { id, reason }));
+        }
     }
     Ok(done)
 }

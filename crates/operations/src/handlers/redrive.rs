@@ -5,10 +5,17 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use chrono::Utc;
 use hookgate_api::ApiError;
+use hookgate_base::condition::Filter;
+use hookgate_base::interaction::is_interaction;
+use hookgate_base::late_work::{
+    Cause, Decision, EventKind, LateEvent, MAX_INTERACTION_AGE, decide,
+};
 use hookgate_base::sealing::DataKeys;
 use hookgate_config_history::missed;
-use hookgate_receive::routing::stored_keys;
+use hookgate_providers::{Provider, find};
+use hookgate_receive::routing::{matching, stored_keys};
 use hookgate_store::database::{begin, single};
 use hookgate_store::sql::JobKey;
 use hookgate_store::sql::admin::audit::audit;
@@ -19,6 +26,7 @@ use hookgate_store::sql::config::registry::{self, SubscriptionRow};
 use hookgate_store::sql::config::{former_names, handler_identity, processes};
 use hookgate_store::sql::effects::derived_keys::for_job;
 use hookgate_store::sql::effects::durable_steps;
+use hookgate_store::sql::ordering::place::LaneProgress;
 use hookgate_store::sql::queue::{lanes, pauses};
 use hookgate_store::sql::record::NewJob;
 use hookgate_store::sql::requests::deliveries::{self, Locked, Stored};
@@ -73,40 +81,14 @@ pub(crate) async fn redrive(
     former_names::record(&mut conn, from, to).await?;
     conn.done().await?;
 
-    let mut after = MIN_JOB_KEY;
-    // `MAX_BATCHES_PER_CALL` limits the batches per call, but only batches that moved a job count. Every call starts again at the
-    // first job. If all batches counted, the same unmovable jobs could use up the limit in every call, and later jobs
-    // would never be reached.
-    let mut batches = 0;
-    while batches < MAX_BATCHES_PER_CALL {
-        let mut picked = pick(pool, &subscriptions, after, REDRIVE_BATCH_SIZE).await?;
-        picked.retain(|job| job.delivery < below);
-        let Some(last) = picked.last() else {
-            return Ok(done);
-        };
-        after = last.key();
-        let mut tx = begin(pool).await?;
-        registry::lock_shared(&mut tx).await?;
-        let whole = picked.len() as i64 == REDRIVE_BATCH_SIZE;
-        let batch = RedriveStep { keys, from, to };
-        let (moved, made) = batch.move_all(&mut tx, &picked).await?;
-        if moved > 0 {
-            batches += 1;
-            let detail = json!({ "to": to, "moved": moved, "made": made });
-            audit(&mut tx, actor, "handler.redrive", from, &detail).await?;
-        }
-        tx.commit().await?;
-        metrics::counter!(telemetry::REPLAYED, "how" => "redriven_to")
-            .increment(made.unsigned_abs());
-
-        done.moved += moved;
-        done.made += made;
-        done.left += picked.len() as i64 - moved;
-        if !whole {
-            return Ok(done);
-        }
-    }
-    done.more = true;
+    let redrive = Redrive {
+        keys,
+        from,
+        to,
+        actor,
+        is_automatic: false,
+    };
+    redrive.run(pool, &subscriptions, below, &mut done).await?;
     Ok(done)
 }
 
@@ -193,10 +175,13 @@ async fn load_subscriptions(
     )))
 }
 
-struct RedriveStep<'a> {
-    keys: &'a DataKeys,
-    from: &'a str,
-    to: &'a str,
+pub(super) struct Redrive<'a> {
+    pub(super) keys: &'a DataKeys,
+    pub(super) from: &'a str,
+    pub(super) to: &'a str,
+    pub(super) actor: &'a str,
+    /// Whether no operator has asked for it.
+    pub(super) is_automatic: bool,
 }
 
 /// A job to move.
@@ -206,7 +191,49 @@ struct Move<'a> {
     new_jobs: Vec<NewJob>,
 }
 
-impl RedriveStep<'_> {
+impl Redrive<'_> {
+    /// Moves the jobs of these subscriptions for the deliveries with an id less than `below`, and adds the counts to `done`.
+    pub(super) async fn run(
+        &self,
+        pool: &PgPool,
+        subscriptions: &[i32],
+        below: Uuid,
+        done: &mut Handover,
+    ) -> sqlx::Result<()> {
+        let mut after = MIN_JOB_KEY;
+        // Only batches that moved a job count. Every call starts again at the first job, so the same unmovable jobs could
+        // otherwise use up the limit each time.
+        let mut batches = 0;
+        while batches < MAX_BATCHES_PER_CALL {
+            let mut picked = pick(pool, subscriptions, after, REDRIVE_BATCH_SIZE).await?;
+            picked.retain(|job| job.delivery < below);
+            let Some(last) = picked.last() else {
+                return Ok(());
+            };
+            after = last.key();
+            let mut tx = begin(pool).await?;
+            registry::lock_shared(&mut tx).await?;
+            let (moved, made) = self.move_all(&mut tx, &picked).await?;
+            if moved > 0 {
+                batches += 1;
+                let detail = json!({ "to": self.to, "moved": moved, "made": made });
+                audit(&mut tx, self.actor, "handler.redrive", self.from, &detail).await?;
+            }
+            tx.commit().await?;
+            metrics::counter!(telemetry::REPLAYED, "how" => "redriven_to")
+                .increment(made.unsigned_abs());
+
+            done.moved += moved;
+            done.made += made;
+            done.left += picked.len() as i64 - moved;
+            if (picked.len() as i64) < REDRIVE_BATCH_SIZE {
+                return Ok(());
+            }
+        }
+        done.more = true;
+        Ok(())
+    }
+
     /// Moves a batch of jobs. Returns how many old jobs were ended and how many new jobs were created. The lock order
     /// is the same as in a replay: deliveries, dead jobs, lanes, jobs. Both handlers' lanes are locked together.
     async fn move_all(
@@ -227,7 +254,7 @@ impl RedriveStep<'_> {
         let new = registry::subscriptions_on(&mut *tx, &sources, &|s| s.handler == self.to).await?;
         let new: HashMap<i32, SubscriptionRow> = new
             .into_iter()
-            .filter(|s| s.handler == self.to)
+            .filter(|s| s.handler == self.to && (s.active || !self.is_automatic))
             .map(|s| (s.source, s))
             .collect();
 
@@ -251,7 +278,10 @@ impl RedriveStep<'_> {
         let wanted: Vec<&NewJob> = moves.iter().flat_map(|m| &m.new_jobs).collect();
         lanes::lock(&mut *tx, &events, &wanted).await?;
 
-        let moves = self.without_effects(&mut *tx, &ids, moves).await?;
+        let mut moves = self.without_effects(&mut *tx, &ids, moves).await?;
+        if self.is_automatic {
+            moves = without_doubts(&mut *tx, self.keys, &deliveries, moves).await?;
+        }
         let ended = self.end(&mut *tx, &moves).await?;
         let subscriptions: Vec<i32> = new.iter().map(|subscription| subscription.id).collect();
         let covered = store::already_covered(&mut *tx, &ids, &subscriptions)
@@ -310,7 +340,8 @@ impl RedriveStep<'_> {
         Ok(moves)
     }
 
-    /// Loads the stored requests from which the new handler must extract its own `ordering_key` or `version`.
+    /// Loads the stored requests from which the new handler must extract its own `ordering_key` or `version`, or
+    /// that its `when` tests.
     async fn bodies(
         &self,
         tx: &mut PgConnection,
@@ -320,9 +351,10 @@ impl RedriveStep<'_> {
         let mut bodies = HashMap::new();
         for locked in deliveries {
             let subscription = new.get(&locked.source);
-            if subscription
-                .is_some_and(|subscription| subscription.routing.ordering_locations().is_some())
-                && let Some(stored) = deliveries::load(&mut *tx, self.keys, locked.id, None).await?
+            if subscription.is_some_and(|SubscriptionRow { routing, .. }| {
+                routing.ordering_locations().is_some() || routing.when.is_some()
+            }) && let Some(stored) =
+                deliveries::load(&mut *tx, self.keys, locked.id, None).await?
             {
                 bodies.insert(locked.id, stored);
             }
@@ -341,11 +373,22 @@ impl RedriveStep<'_> {
         }
         let delivery = deliveries.get(&old_job.delivery)?;
         let subscription = new.get(&delivery.source)?;
+        let condition = subscription.routing.when.as_ref().map(Filter::stored);
+        let is_filtered = |event: i32| {
+            condition
+                .as_ref()
+                .zip(bodies.get(&delivery.id))
+                .is_some_and(|(condition, stored)| {
+                    let provider = find(&stored.provider).copied().unwrap_or(Provider::DEFAULT);
+                    matching::misses(&provider, stored, &[(event, condition)])
+                        .iter()
+                        .any(Option::is_some)
+                })
+        };
         let taken = |event: &i32| {
-            subscribes_to_type(
-                &subscription.patterns,
-                event_attributes(delivery, *event).0.as_deref(),
-            )
+            let (event_type, ..) = event_attributes(delivery, *event);
+            subscribes_to_type(&subscription.patterns, event_type.as_deref())
+                && !is_filtered(*event)
         };
         let events = old_job.events();
         let new_job = |&event| job(bodies.get(&delivery.id), delivery, event, subscription);
@@ -387,6 +430,49 @@ impl RedriveStep<'_> {
         );
         Ok(ended)
     }
+}
+
+/// Keeps the jobs that may move without an operator. The caller has locked them, and the lanes of their new jobs.
+async fn without_doubts<'m>(
+    tx: &mut PgConnection,
+    keys: &DataKeys,
+    deliveries: &HashMap<Uuid, Locked>,
+    moves: Vec<Move<'m>>,
+) -> sqlx::Result<Vec<Move<'m>>> {
+    let jobs: Vec<JobKey> = moves.iter().map(|m| m.job.key()).collect();
+    let untried = store::untried(tx, &jobs).await?;
+    let new_jobs: Vec<&NewJob> = moves.iter().flat_map(|m| &m.new_jobs).collect();
+    let progress = LaneProgress::load(tx, &new_jobs).await?;
+
+    let mut kept = Vec::new();
+    for candidate in moves {
+        let Some(&Locked {
+            id, received_at, ..
+        }) = deliveries.get(&candidate.job.delivery)
+        else {
+            continue;
+        };
+        let age = (Utc::now() - received_at).to_std().unwrap_or_default();
+        let mut late = LateEvent {
+            was_attempted: !untried.contains(&candidate.job.key()),
+            is_overtaken: candidate
+                .new_jobs
+                .iter()
+                .any(|job| progress.has_overtaken(job, received_at)),
+            ..LateEvent::new(Cause::Replacement, age)
+        };
+        if age > MAX_INTERACTION_AGE
+            && let Some(stored) = deliveries::load(tx, keys, id, None).await?
+            && is_interaction(&stored.provider, &stored.body)
+        {
+            late.kind = EventKind::Interaction;
+        }
+
+        if decide(&late) == Decision::Run {
+            kept.push(candidate);
+        }
+    }
+    Ok(kept)
 }
 
 /// Builds a job for each event that the new handler has not received yet. If the handler processes whole requests, the

@@ -178,7 +178,10 @@ impl Arrival {
         secret: i16,
     ) -> Self {
         let (id, _) = stamp;
-        let sender = Envelope::sender(&raw.target, provider);
+        let mut sender = Envelope::sender(&raw.target, provider);
+        if hookgate_base::headers::contains(&raw.headers, hookgate_base::headers::SAMPLE) {
+            sender.get_or_insert_default().sample = true;
+        }
 
         let object_for_handlers = ordering::object_for_handlers(provider, events, &raw.body);
         let content_in_url = ContentInUrl::find(&raw, provider);

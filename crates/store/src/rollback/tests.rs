@@ -1,3 +1,5 @@
+use hookgate_base::late_work::Cause::{CorrectedFilter, RestoredFilter, Rollback};
+
 use super::*;
 
 const WEEK: i64 = 7 * 24 * 60;
@@ -23,26 +25,26 @@ fn wide_filter(ended_minutes_ago: i64, is_reverted: bool) -> FormerFilter {
     }
 }
 
-/// Widens handler 1's filter. Returns each gap's length in minutes, and whether its events run.
-fn widen(
-    activation: &Activation,
-    history: &[FormerFilter],
-    retired_minutes: Option<i64>,
-) -> Vec<(i64, bool)> {
-    let changes = [FilterChange {
+/// Handler 1's filter, which has been active for two hours, is widened.
+fn widening() -> FilterChange {
+    FilterChange {
         handler: 1,
         before: "narrow".to_owned(),
         after: "wide".to_owned(),
-        retired_at: retired_minutes.map(minutes_ago),
-    }];
-    filter_gaps(activation, &changes, history, &[])
+        selected_at: minutes_ago(120),
+        ..FilterChange::default()
+    }
+}
+
+/// Returns each gap's length in minutes, and its cause.
+fn gaps(
+    activation: &Activation,
+    change: &FilterChange,
+    history: &[FormerFilter],
+) -> Vec<(i64, Cause)> {
+    filter_gaps(activation, change, history)
         .iter()
-        .map(|gap| {
-            (
-                (activation.now - gap.began_at).num_minutes(),
-                gap.runs_automatically,
-            )
-        })
+        .map(|gap| ((activation.now - gap.began_at).num_minutes(), gap.cause))
         .collect()
 }
 
@@ -52,48 +54,101 @@ fn the_first_change_of_a_filter_opens_no_gap() {
         handler: 2,
         ..wide_filter(5, false)
     };
-    assert!(widen(&activation(Some(60), false), &[of_other_handler], None).is_empty());
+    assert_eq!(
+        gaps(
+            &activation(Some(60), false),
+            &widening(),
+            &[of_other_handler]
+        ),
+        []
+    );
 }
 
 #[test]
-fn missed_events_run_only_if_their_process_kept_running_or_was_restarting() {
+fn a_filter_was_wanted_if_its_process_kept_running_or_a_rollback_ended_it() {
     for (running_minutes, former, expected) in [
-        (None, wide_filter(5, false), vec![(5, false)]),
-        (Some(4), wide_filter(5, false), vec![(5, false)]),
-        (Some(6), wide_filter(5, false), vec![(5, true)]),
-        (None, wide_filter(9, true), vec![(9, true)]),
-        (None, wide_filter(10, true), vec![(10, false)]),
-        (None, wide_filter(WEEK, false), vec![]),
-        (Some(WEEK + 1), wide_filter(WEEK, false), vec![(WEEK, true)]),
+        (None, wide_filter(5, false), vec![(5, RestoredFilter)]),
+        (Some(4), wide_filter(5, false), vec![(5, RestoredFilter)]),
+        (Some(6), wide_filter(5, false), vec![(5, Rollback)]),
+        (None, wide_filter(90, true), vec![(90, Rollback)]),
+        (None, wide_filter(WEEK, true), vec![]),
+        (
+            Some(WEEK + 1),
+            wide_filter(WEEK, false),
+            vec![(WEEK, Rollback)],
+        ),
     ] {
         assert_eq!(
-            widen(&activation(running_minutes, false), &[former], None),
+            gaps(&activation(running_minutes, false), &widening(), &[former]),
             expected
         );
     }
 }
 
 #[test]
-fn events_that_a_retired_handler_missed_wait_for_an_operator() {
-    let gaps = widen(
-        &activation(Some(60), false),
-        &[wide_filter(5, false)],
-        Some(3),
+fn a_replaced_forward_catches_up_when_it_returns_and_a_retired_one_asks() {
+    let (activation, since) = (activation(Some(60), false), Some(minutes_ago(3)));
+    let replaced = FilterChange {
+        replaced_at: since,
+        ..widening()
+    };
+    assert_eq!(gaps(&activation, &replaced, &[]), [(3, Rollback)]);
+
+    let retired = FilterChange {
+        retired_at: since,
+        ..widening()
+    };
+    assert_eq!(
+        gaps(&activation, &retired, &[wide_filter(5, false)]),
+        [(5, RestoredFilter), (3, RestoredFilter)]
     );
-    assert_eq!(gaps, [(5, false), (3, false)]);
 }
 
 #[test]
 fn a_revert_scans_the_time_for_which_its_process_waited() {
     for (running_minutes, history, expected) in [
-        (1, vec![], (1, true)),
-        (60, vec![], (60, false)),
-        (2 * WEEK, vec![], (WEEK - 1, false)),
-        (60, vec![wide_filter(30, false)], (30, true)),
+        (1, vec![], (1, Rollback)),
+        (60, vec![], (60, RestoredFilter)),
+        (2 * WEEK, vec![], (WEEK - 1, RestoredFilter)),
+        (60, vec![wide_filter(30, false)], (30, Rollback)),
     ] {
         assert_eq!(
-            widen(&activation(Some(running_minutes), true), &history, None),
+            gaps(
+                &activation(Some(running_minutes), true),
+                &widening(),
+                &history
+            ),
             [expected]
+        );
+    }
+}
+
+#[test]
+fn new_event_types_are_a_correction_only_if_the_old_ones_never_matched() {
+    let names = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
+    for (removed, adds_types, accepted, is_correction) in [
+        (
+            vec!["invoice.payed"],
+            true,
+            Some(vec!["charge.failed"]),
+            true,
+        ),
+        (vec![], true, None, true),
+        (vec![], true, Some(vec!["charge.failed"]), false),
+        (vec!["push", "push.*"], true, Some(vec!["push"]), false),
+        (vec!["invoice.payed"], false, None, false),
+    ] {
+        let change = FilterChange {
+            removed_types: names(&removed),
+            adds_types,
+            accepted_types: accepted.as_deref().map(names),
+            ..widening()
+        };
+        let expected = Vec::from_iter(is_correction.then_some((120, CorrectedFilter)));
+        assert_eq!(
+            gaps(&activation(None, false), &change, &[]),
+            expected,
+            "{change:?}"
         );
     }
 }

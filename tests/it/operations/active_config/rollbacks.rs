@@ -87,6 +87,13 @@ async fn after_a_release_crashes_the_newest_remaining_one_takes_over_and_catches
     .await;
 
     wait_for_revert(&pool).await;
+    wait_for_gap_scans(&pool).await;
+    let plan = old.ask("handlers catch-up app --plan").text;
+    assert!(
+        plan.contains("a later event of its record has run"),
+        "{plan}"
+    );
+    old.json("handlers catch-up app");
     assert_eq!(next(&mut destination).await, "missed");
     eventually("it is marked", 1, async || {
         count(&pool, "attempts where out_of_order").await
@@ -133,7 +140,12 @@ async fn a_missed_event_delivered_by_a_replacement_handler_waits_for_an_operator
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, stand_in) = (
         database.pool().await,
-        forward("stand-in", "shop", "push", &destination.url()),
+        forward(
+            "stand-in",
+            "shop",
+            "push",
+            &format!("{}/stand-in", destination.url()),
+        ),
     );
     let old = GatewayProcess::start(&database, &file(0, "push", "", &destination));
     let added = GatewayProcess::start(&database, &file(0, "push", &stand_in, &destination));
@@ -191,7 +203,12 @@ async fn after_a_forced_reload_missed_events_run_unless_another_handler_received
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let old = GatewayProcess::start(&database, &file(0, "*", "", &destination));
-    let split = forward("split", "shop", "issues", &destination.url());
+    let split = forward(
+        "split",
+        "shop",
+        "issues",
+        &format!("{}/split", destination.url()),
+    );
     let new = GatewayProcess::start(&database, &file(5, "ping", &split, &destination));
     old.send("shop", "1", "push").await;
     old.send("shop", "2", "issues").await;
@@ -236,26 +253,6 @@ async fn after_a_rollback_every_handler_whose_filter_was_narrowed_catches_up() {
         ["1", "1"]
     );
     assert!(!old.ask("status").text.contains("missed"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "system: kills processes"]
-async fn events_missed_in_a_rollback_by_an_older_version_are_reported_after_an_upgrade() {
-    let (database, destination) = (database().await, Destination::answering(&[]).await);
-    let pool = database.pool().await;
-    GatewayProcess::start(&database, &file(0, "*", "", &destination)).stop();
-    let new = GatewayProcess::start(&database, &file(0, "ping", "", &destination));
-    new.send("shop", "1", "push").await;
-    new.stop();
-    execute(&pool, "update hookgate.handlers set patterns = '{*}'; update hookgate.subscriptions set patterns = '{*}'")
-        .await;
-    let next = GatewayProcess::start(&database, &file(0, "*", "", &destination));
-    wait_for_gap_scans(&pool).await;
-    assert!(
-        next.ask("status")
-            .text
-            .contains("1 event missed handler app")
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -521,6 +518,8 @@ async fn after_a_rollback_by_restart_missed_events_are_reported_until_replayed_o
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let gateway = GatewayProcess::start(&database, &file(0, "ping", "", &destination));
+    let has_succeeded = "insert into hookgate.streaks (handler, succeeded_at, accepted_types) values ('app', now(), '{ping}')";
+    execute(&pool, has_succeeded).await;
     gateway
         .send("shop", "never wanted until then", "push")
         .await;

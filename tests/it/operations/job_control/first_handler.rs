@@ -63,7 +63,7 @@ async fn older_events_are_reported_and_run_only_if_an_operator_says_so() {
     let id = old_day(&pool, "standard", long_ago).await;
     let age = "delete from hookgate.dead;
                update hookgate.sources set created_at = now() - interval '20 days';
-               update hookgate.deliveries set recorded_at = now() - interval '10 days',
+               update hookgate.deliveries set recorded_at = now() - interval '10 days', received_at = now() - interval '10 days',
                       source = (select id from hookgate.sources where name = 'github')";
     execute(&pool, age).await;
 

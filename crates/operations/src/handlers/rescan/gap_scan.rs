@@ -2,10 +2,13 @@
 //! that were later rolled back.
 //!
 //! An event was missed if it matches the handler's filters from both before and after the gap, and has no
-//! job. It is added to the table `missed_jobs`. If it was certainly wanted, it also gets its job at once.
+//! job. [`decide`] says whether it runs at once, or is listed in the table `missed_jobs` for an operator.
 
 use std::collections::HashMap;
 
+use chrono::Utc;
+use hookgate_base::interaction::{has_interactions, is_interaction};
+use hookgate_base::late_work::{Cause, Decision, EventKind, LateEvent, decide};
 use hookgate_base::sealing::DataKeys;
 use hookgate_providers::{Provider, find};
 use hookgate_receive::routing::matching;
@@ -21,7 +24,7 @@ use sqlx::types::Json;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use crate::handlers::catch_up::{BATCH_SIZE, queue_missed};
+use crate::handlers::catch_up::{BATCH_SIZE, Initiator, queue_missed};
 use crate::replay::event_attributes;
 use hookgate_config_history::missed::{self, MissedEvent};
 
@@ -68,19 +71,56 @@ pub(super) async fn scan_deliveries(
     }
 
     registry::lock_shared(tx).await?;
-    let found = missed_events(tx, keys, gap, &candidates, types).await?;
-    missed::add(tx, gap, &found).await?;
-    if !gap.runs_automatically {
-        return Ok(0);
+    let (mut listed, mut may_run) = (Vec::new(), HashMap::new());
+    for (mut missed, late) in missed_events(tx, keys, gap, &candidates, types).await? {
+        match decide(&late) {
+            Decision::Skip(_) => continue,
+            Decision::Ask(reason) => missed.reason = Some(reason),
+            Decision::Run => {
+                may_run.insert(missed.delivery.id, late);
+            }
+        }
+        listed.push(missed);
     }
+    missed::add(tx, gap, &listed).await?;
 
-    let safe_to_run: Vec<Uuid> = found
-        .iter()
-        .filter(|missed| !missed.delivery.is_doubtful)
-        .map(|missed| missed.delivery.id)
-        .collect();
-    let counts = queue_missed(tx, keys, &gap.handler, &safe_to_run, "maintenance").await?;
+    let ids: Vec<Uuid> = may_run.keys().copied().collect();
+    let counts = queue_missed(tx, keys, &gap.handler, &ids, Initiator::Scan(&may_run)).await?;
     Ok(counts.queued)
+}
+
+/// What is known about all events of a delivery.
+async fn late_event(
+    tx: &mut PgConnection,
+    keys: &DataKeys,
+    gap: &Gap,
+    candidate: &Candidate,
+) -> sqlx::Result<LateEvent> {
+    let provider = candidate.provider.as_str();
+    let kind = if candidate.is_sample {
+        EventKind::Sample
+    } else if find(provider).is_some_and(Provider::takes_commands) {
+        EventKind::Command
+    } else if has_interactions(provider)
+        && let Some(stored) = deliveries::load(tx, keys, candidate.id, None).await?
+        && is_interaction(provider, &stored.body)
+    {
+        EventKind::Interaction
+    } else {
+        EventKind::Webhook
+    };
+
+    let age = (Utc::now() - candidate.received_at)
+        .to_std()
+        .unwrap_or_default();
+    Ok(LateEvent {
+        kind,
+        was_attempted: candidate.is_partly_sent || !candidate.substitutes.is_empty(),
+        went_elsewhere: candidate.went_elsewhere,
+        is_conflict: candidate.is_conflict,
+        has_removed_secret: candidate.has_removed_secret,
+        ..LateEvent::new(gap.cause(), age)
+    })
 }
 
 /// The events of these deliveries that both filters of a gap take, and for which its handler has no job.
@@ -90,7 +130,7 @@ async fn missed_events<'a>(
     gap: &Gap,
     candidates: &'a [Candidate],
     new_types: &'a NewTypes,
-) -> sqlx::Result<Vec<MissedEvent<'a>>> {
+) -> sqlx::Result<Vec<(MissedEvent<'a>, LateEvent)>> {
     let filters = [&gap.before.0, &gap.after.0];
     // A handler also keeps the old name of a renamed source, which its `from` does not match.
     let is_from_wanted_source = |one: &&Candidate| {
@@ -109,12 +149,14 @@ async fn missed_events<'a>(
     let locked = deliveries::lock(tx, &ids).await?;
     let sources: Vec<i32> = locked.iter().map(|locked| locked.source).collect();
     let subscriptions = registry::subscriptions_on(tx, &sources, &|_| false).await?;
-    let mut jobs = replays::existing_jobs(tx, &ids).await?;
-    jobs.retain(|job| {
-        subscriptions
-            .iter()
-            .any(|one| one.id == job.subscription && one.handler == gap.handler)
-    });
+    let jobs = replays::existing_jobs(tx, &ids).await?;
+    // A corrected filter gets only what no handler took.
+    let counts_as_own = |subscription: i32| {
+        gap.cause() == Cause::CorrectedFilter
+            || subscriptions
+                .iter()
+                .any(|one| one.id == subscription && one.handler == gap.handler)
+    };
 
     let table = routing_table_for(filters);
     let mut found = Vec::new();
@@ -133,6 +175,13 @@ async fn missed_events<'a>(
                 .or_else(|| event_attributes(locked, event).0)
         };
 
+        let subscriptions_with = |event: i32| {
+            let found = jobs
+                .iter()
+                .filter(move |job| job.delivery == locked.id && job.event == event);
+            found.map(|job| job.subscription)
+        };
+
         events.retain(|event| {
             // A scan that extracts types again looks only at the events whose type has changed.
             let is_in_scope = gap.ignores_stored_types == new_type(*event).is_some();
@@ -141,10 +190,7 @@ async fn missed_events<'a>(
                 .on(0)
                 .iter()
                 .all(|filter| filter.wants(event_type.as_deref()));
-            let has_job = jobs
-                .iter()
-                .any(|job| job.delivery == locked.id && job.event == *event);
-            is_in_scope && is_wanted && !has_job
+            is_in_scope && is_wanted && !subscriptions_with(*event).any(counts_as_own)
         });
 
         // Only `when` needs the request's content.
@@ -156,11 +202,27 @@ async fn missed_events<'a>(
             events.retain(|event| is_filtered.get(event.unsigned_abs() as usize) != Some(&true));
         }
 
-        found.extend(events.into_iter().map(|event| MissedEvent {
-            delivery: candidate,
-            event,
-            new_type: new_type(event),
-        }));
+        if events.is_empty() {
+            continue;
+        }
+        let late = late_event(tx, keys, gap, candidate).await?;
+        for event in events {
+            let missed = MissedEvent {
+                delivery: candidate,
+                event,
+                new_type: new_type(event),
+                reason: None,
+            };
+            let is_duplicate =
+                subscriptions_with(event).any(|one| candidate.substitutes.contains(&one));
+            found.push((
+                missed,
+                LateEvent {
+                    is_duplicate,
+                    ..late
+                },
+            ));
+        }
     }
     Ok(found)
 }

@@ -1,10 +1,12 @@
-//! The background task that finds the events which handlers missed because of a rolled back setting.
+//! The background task that finds the events which handlers missed because of a rolled back setting, and hands
+//! over the jobs of replaced forwards.
 //!
 //! [`hookgate_store::sql::config::history`] describes the history of the configuration that it works
 //! from. Every gateway runs this task, and they share the work through row locks.
 
 mod extraction_scan;
 mod gap_scan;
+mod handover;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -34,10 +36,11 @@ pub async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>, own: Arc<Ow
             let closed = with_timeout(CLOSE_TIMEOUT, own.close_orphaned_skip_rules()).await;
             outage::record_result("configuration", &closed);
 
+            let has_more_jobs = take_turn(|| handover::move_jobs(&pool, &keys, &wake)).await;
             let has_more_gaps = take_turn(|| gap_scan::scan_batch(&pool, &keys, &wake)).await;
             let has_more_rules =
                 take_turn(|| extraction_scan::scan_batch(&pool, &keys, &wake, &own)).await;
-            if !has_more_gaps && !has_more_rules {
+            if !has_more_jobs && !has_more_gaps && !has_more_rules {
                 break;
             }
         }

@@ -153,6 +153,32 @@ pub async fn lock_jobs(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Result
     sql!(query).bind_jobs(jobs).run(conn).await
 }
 
+/// Returns those of these jobs that are queued and have never been attempted, nor wait for a job that has been or in a
+/// stopped lane. Replays are left out. Moving a job away counts as an attempt, so that is subtracted.
+pub async fn untried(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Result<Vec<JobKey>> {
+    let is_untried = |job: &str| {
+        format!(
+            "{job}.run = 0 and {job}.attempt <= (
+                 select count(*) from hookgate.attempts a
+                  where (a.retention, a.delivery, a.event, a.subscription, a.run)
+                        = ({job}.retention, {job}.delivery, {job}.event, {job}.subscription, 0)
+                    and a.outcome = 'cancelled' and a.worker is null)"
+        )
+    };
+    let query = format!(
+        "select j.delivery, j.event, j.subscription, j.run
+           from unnest($1::uuid[], $2::int[], $3::int[], $4::int[]) as k(delivery, event, subscription, run)
+           join hookgate.jobs j using (delivery, event, subscription, run)
+          where {}
+            and (j.lane is null
+                 or (select state = 'ready' from hookgate.lanes where lane = j.lane)
+                    and (select {} from hookgate.jobs head where head.lane = j.lane order by head.seq limit 1))",
+        is_untried("j"),
+        is_untried("head")
+    );
+    sql!(AssertSqlSafe(query)).bind_jobs(jobs).all(conn).await
+}
+
 /// Finds the deliveries that are commands (`provider = "api"`) and that the handler may already have executed, in the
 /// original job or in a replay. A forward's attempt is ignored if the destination clearly refused the call. Other kinds
 /// of handler don't record whether a call was refused, so each of their attempts is assumed to have taken effect.

@@ -26,12 +26,13 @@ pub struct Identity {
     pub destination: Option<String>,
     pub release: i64,
     pub is_retired: bool,
+    pub is_replaced: bool,
 }
 
 pub async fn all(conn: &mut PgConnection) -> sqlx::Result<Vec<Identity>> {
     let query = "\
          select name, former_names, kind, sources, patterns, routing -> 'when' as condition, destination, release,
-                retired_at is not null as is_retired
+                retired_at is not null as is_retired, replaced_at is not null as is_replaced
            from hookgate.handlers order by id";
     sql!(query).all(conn).await
 }

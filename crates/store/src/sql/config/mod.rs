@@ -8,6 +8,7 @@ pub mod history;
 pub mod processes;
 pub mod registry;
 pub mod renames;
+pub mod replacements;
 pub mod scripts;
 pub mod source_gaps;
 pub mod sources;

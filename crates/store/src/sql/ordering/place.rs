@@ -5,9 +5,14 @@
 //! before that job, and is marked `out_of_order` or found stale if that job has run. Requests that overlap in time have
 //! no order, so they are neither moved nor marked.
 
+use std::collections::HashMap;
+
 use chrono::{DateTime, Utc};
+use sqlx::PgConnection;
 
 use crate::sql::queue::lanes::IDLE_LANE_RETENTION;
+use crate::sql::record::NewJob;
+use crate::sql::sql;
 
 /// The time in which a request happened, as far as order is concerned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,6 +22,33 @@ pub struct Place {
     pub answered_at: DateTime<Utc>,
     /// Whether a newer job may have run in a lane that has been purged since.
     pub is_unsure: bool,
+}
+
+/// For some lanes, when the newest event was received that each has finished.
+#[derive(Debug)]
+pub struct LaneProgress(HashMap<Vec<u8>, DateTime<Utc>>);
+
+impl LaneProgress {
+    /// Reads the lanes of these jobs, which the caller has locked.
+    pub async fn load(conn: &mut PgConnection, jobs: &[&NewJob]) -> sqlx::Result<Self> {
+        let lanes: Vec<&[u8]> = jobs
+            .iter()
+            .filter_map(|job| Some(&job.lane.as_ref()?.0[..]))
+            .collect();
+        let query = "\
+             select lane, timestamptz 'epoch' + done_seq * interval '1 microsecond' from hookgate.lanes where lane = any($1)";
+        let rows: Vec<(Vec<u8>, DateTime<Utc>)> = sql!(query, lanes).all(conn).await?;
+        Ok(Self(rows.into_iter().collect()))
+    }
+
+    /// Whether the job would run after a later event. With `order = "latest"`, it would be skipped instead.
+    pub fn has_overtaken(&self, job: &NewJob, received_at: DateTime<Utc>) -> bool {
+        let done_until = job
+            .lane
+            .as_ref()
+            .and_then(|(lane, _)| self.0.get(&lane[..]));
+        !job.is_latest && done_until.is_some_and(|until| *until > received_at)
+    }
 }
 
 /// SQL for the first sequence number that the group of new jobs `j` needs in their lane. It is never ahead of the

@@ -72,6 +72,9 @@ pub struct Sender {
     /// Whether an operator made the request up.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub test: bool,
+    /// Whether the request is a sample from `hookgate send`. Unlike a test event, it runs as the provider's own would.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sample: bool,
     /// Whether each job for this command is held for approval, whatever its handler says. It is ignored if `test` is set.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub asks_approval: bool,

@@ -3,6 +3,7 @@
 //! If a filter is narrowed and later widened again, the handler misses events in between. So each
 //! replaced filter is kept as a revision, and later changes open [gaps](super::gaps) to scan.
 
+use hookgate_base::late_work::Cause;
 use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, PgConnection};
 
@@ -25,34 +26,40 @@ pub async fn record_changes(
     is_revert: bool,
 ) -> sqlx::Result<()> {
     let changes = find_changes(conn, handlers, release).await?;
-    let changed_ids: Vec<i32> = changes.iter().map(|change| change.handler).collect();
-    let unrecorded = take_unrecorded_rollbacks(conn, &changed_ids).await?;
-    if changes.is_empty() && unrecorded.is_empty() {
+    if changes.is_empty() {
         return Ok(());
     }
 
     let activation = load_activation(conn, fingerprint, is_revert).await?;
+    let changed_ids: Vec<i32> = changes.iter().map(|change| change.handler).collect();
     let history = load_history(conn, &changed_ids).await?;
-    let gaps = rollback::filter_gaps(&activation, &changes, &history, &unrecorded);
+    let gaps: Vec<_> = changes
+        .iter()
+        .flat_map(|change| rollback::filter_gaps(&activation, change, &history))
+        .collect();
 
     open_gaps(conn, &gaps).await?;
     store_replaced(conn, &changes, is_revert).await
 }
 
-/// The handlers that get another filter or return from retirement, unless a higher release set them.
+/// The handlers that get another filter or return, unless a higher release set them.
 async fn find_changes(
     conn: &mut PgConnection,
     handlers: &[HandlerRow],
     release: i64,
 ) -> sqlx::Result<Vec<FilterChange>> {
     let query = "\
-         select handler, retired_at, before::text, after::text
-           from (select h.id as handler, h.retired_at,
-                        jsonb_build_array(h.sources, h.patterns, h.routing -> 'when') as before,
-                        jsonb_build_array(w.sources, w.patterns, w.routing -> 'when') as after
-                   from unnest($2::text[], $3::text[], $4::jsonb[], $5::jsonb[]) as w(name, sources, patterns, routing)
-                   join hookgate.handlers h on h.name = w.name and h.release <= $1) compared
-          where retired_at is not null or before <> after";
+         select h.id as handler, h.selected_at, h.retired_at, h.replaced_at, f.before::text, f.after::text,
+                array(select unnest(h.patterns) except select jsonb_array_elements_text(w.patterns)) as removed_types,
+                not to_jsonb(h.patterns) @> w.patterns as adds_types,
+                -- Nothing records the successes of a pull handler.
+                coalesce((select accepted_types from hookgate.streaks where handler = h.name and succeeded_at is not null),
+                         case when h.kind = 'pull' then '{}'::text[] end) as accepted_types
+           from unnest($2::text[], $3::text[], $4::jsonb[], $5::jsonb[]) as w(name, sources, patterns, routing)
+           join hookgate.handlers h on h.name = w.name and h.release <= $1,
+                lateral (select jsonb_build_array(h.sources, h.patterns, h.routing -> 'when') as before,
+                                jsonb_build_array(w.sources, w.patterns, w.routing -> 'when') as after) f
+          where h.retired_at is not null or h.replaced_at is not null or f.before <> f.after";
     sql!(query, release)
         .bind_column(handlers, |handler| handler.name.as_str())
         .bind_column(handlers, |handler| handler.from.as_str())
@@ -60,20 +67,6 @@ async fn find_changes(
         .bind_column(handlers, |handler| Json(&handler.routing))
         .all(conn)
         .await
-}
-
-/// Deletes and returns the former filters that are active again. They were restored by a release of
-/// hookgate that kept no history.
-async fn take_unrecorded_rollbacks(
-    conn: &mut PgConnection,
-    changed_ids: &[i32],
-) -> sqlx::Result<Vec<FormerFilter>> {
-    let query = "\
-         delete from hookgate.config_revisions r using hookgate.handlers h
-          where r.kind = 'filter' and h.id = r.handler and h.id <> all($1)
-            and r.filter = jsonb_build_array(h.sources, h.patterns, h.routing -> 'when')
-         returning r.handler, r.filter::text, r.ended_at, r.is_reverted";
-    sql!(query, changed_ids).all(conn).await
 }
 
 async fn load_activation(
@@ -104,22 +97,24 @@ async fn load_history(
 
 async fn open_gaps(conn: &mut PgConnection, gaps: &[FilterGap<'_>]) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.selection_gaps (handler, before, after, began_at, ended_at, runs)
-         select handler, before::jsonb, after::jsonb, began_at, clock_timestamp(), runs
-           from unnest($1::int[], $2::text[], $3::text[], $4::timestamptz[], $5::bool[])
-                as gap(handler, before, after, began_at, runs)
+         insert into hookgate.selection_gaps (handler, before, after, began_at, ended_at, runs, is_correction)
+         select handler, before::jsonb, after::jsonb, began_at, clock_timestamp(), runs, is_correction
+           from unnest($1::int[], $2::text[], $3::text[], $4::timestamptz[], $5::bool[], $6::bool[])
+                as gap(handler, before, after, began_at, runs, is_correction)
           order by runs desc, began_at";
     sql!(query)
         .bind_column(gaps, |gap| gap.handler)
         .bind_column(gaps, |gap| gap.before)
         .bind_column(gaps, |gap| gap.after)
         .bind_column(gaps, |gap| gap.began_at)
-        .bind_column(gaps, |gap| gap.runs_automatically)
+        .bind_column(gaps, |gap| gap.cause == Cause::Rollback)
+        .bind_column(gaps, |gap| gap.cause == Cause::CorrectedFilter)
         .run(conn)
         .await
 }
 
-/// Adds the replaced filters to the history, and deletes those that are active again or too old.
+/// Adds the replaced filters to the history, and deletes those that are active again or too old. If a filter returns, the
+/// events that it has excluded are not wanted after all, so they no longer count as missed.
 async fn store_replaced(
     conn: &mut PgConnection,
     changes: &[FilterChange],
@@ -127,21 +122,30 @@ async fn store_replaced(
 ) -> sqlx::Result<()> {
     let query = "\
          with changed as (
-             select handler, before::jsonb, after::jsonb, retired_at
-               from unnest($3::int[], $4::text[], $5::text[], $6::timestamptz[]) as c(handler, before, after, retired_at)
+             select handler, before::jsonb, after::jsonb, began_at, absent_since
+               from unnest($3::int[], $4::text[], $5::text[], $6::timestamptz[], $7::timestamptz[])
+                    as c(handler, before, after, began_at, absent_since)
          ), stamped as (
              update hookgate.handlers set selected_at = now() where id in (select handler from changed)
          ), deleted as (
              delete from hookgate.config_revisions r using changed c
               where r.kind = 'filter' and r.handler = c.handler and (r.filter = c.after or r.ended_at < now() - $2::interval)
+             returning r.handler, r.began_at, r.ended_at, r.filter = c.after as has_returned
+         ), unwanted as (
+             update hookgate.missed_jobs m set closed_at = now() from deleted r
+              where r.has_returned and m.handler = r.handler and m.received_at between r.began_at and r.ended_at
+                and m.closed_at is null and m.event_type is null and not m.is_dropped
          )
-         insert into hookgate.config_revisions (kind, handler, filter, ended_at, is_reverted, is_closed)
-         select 'filter', handler, before, coalesce(retired_at, now()), $1, true from changed where before <> after";
+         insert into hookgate.config_revisions (kind, handler, filter, began_at, ended_at, is_reverted, is_closed)
+         select 'filter', handler, before, began_at, coalesce(absent_since, now()),
+                $1 or handler in (select handler from deleted where has_returned), true
+           from changed where before <> after";
     sql!(query, is_revert, MAX_HISTORY_AGE)
         .bind_column(changes, |change| change.handler)
         .bind_column(changes, |change| change.before.as_str())
         .bind_column(changes, |change| change.after.as_str())
-        .bind_column(changes, |change| change.retired_at)
+        .bind_column(changes, |change| change.selected_at)
+        .bind_column(changes, |change| change.replaced_at.or(change.retired_at))
         .run(conn)
         .await
 }

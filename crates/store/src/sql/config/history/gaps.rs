@@ -5,6 +5,7 @@
 //! deliveries, and moves its cursor. The events that it finds go to the table `missed_jobs`.
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::late_work::Cause;
 use serde::Deserialize;
 use serde_json::Value;
 use sqlx::types::Json;
@@ -93,18 +94,40 @@ pub struct Gap {
     pub after: Json<HandlerFilter>,
     #[sqlx(flatten)]
     period: Period,
-    /// Whether missed events run without waiting for an operator.
-    pub runs_automatically: bool,
+    /// Whether the handler's filter was certainly meant to apply.
+    is_rollback: bool,
+    #[sqlx(default)]
+    is_correction: bool,
+    #[sqlx(default)]
+    removed_secret_until: Option<DateTime<Utc>>,
     /// Whether event types are extracted again, because the stored ones may be wrong.
     #[sqlx(default)]
     pub ignores_stored_types: bool,
     /// Whether the scan looks only for jobs that [a skip rule](super::skip_rules) has ended.
     #[sqlx(default)]
     pub is_for_skip_rule: bool,
-    /// Set for a first handler: limits the scan to these sources, and leaves out test events.
+    /// Set for a first handler: limits the scan to these sources.
     #[sqlx(default)]
     sources: Option<Vec<i32>>,
     cursor: Uuid,
+}
+
+impl Gap {
+    pub fn cause(&self) -> Cause {
+        match self {
+            Self {
+                sources: Some(_), ..
+            } => Cause::FirstHandler,
+            Self {
+                is_rollback: true, ..
+            } => Cause::Rollback,
+            Self {
+                is_correction: true,
+                ..
+            } => Cause::CorrectedFilter,
+            _ => Cause::RestoredFilter,
+        }
+    }
 }
 
 /// Locks the oldest gap that no other gateway is searching. Those come first whose events may run. One for a script
@@ -112,10 +135,11 @@ pub struct Gap {
 pub async fn lock_next(conn: &mut PgConnection) -> sqlx::Result<Option<Gap>> {
     let query = "\
          select id, handler as handler_id, (select name from hookgate.handlers where id = g.handler) as handler,
-                before, after, began_at, ended_at, runs as runs_automatically, aspect is not null as is_for_skip_rule, cursor,
-                case when aspect is null then sources end as sources
+                before, after, began_at, ended_at, runs as is_rollback, is_correction, removed_secret_until, cursor,
+                aspect is not null as is_for_skip_rule, case when aspect is null then sources end as sources
            from hookgate.selection_gaps g
-          where case when aspect = 'script' and cursor = $1
+          where aspect is distinct from 'replacement'
+            and case when aspect = 'script' and cursor = $1
                      then (select true from hookgate.jobs j join hookgate.subscriptions u on u.id = j.subscription
                             where u.handler = g.handler and j.state = 'running' and j.started_at < g.ended_at limit 1) end is null
           order by aspect is not null, id limit 1 for update skip locked";
@@ -128,13 +152,13 @@ pub async fn for_source(
     conn: &mut PgConnection,
     source: &str,
     period: Period,
-    runs_automatically: bool,
+    is_rollback: bool,
 ) -> sqlx::Result<Vec<Gap>> {
     let query = "\
          select 0::bigint as id, h.id as handler_id, h.name as handler, x.filter as before, x.filter as after,
                 greatest($2, case when not exists (select from hookgate.config_revisions where kind = 'filter' and handler = h.id)
                                   then h.selected_at end) as began_at,
-                $3 as ended_at, $4 as runs_automatically, true as ignores_stored_types, $5 as cursor
+                $3 as ended_at, $4 as is_rollback, true as ignores_stored_types, $5 as cursor
            from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler,
                 lateral (select jsonb_build_array(h.sources, h.patterns, h.routing -> 'when') as filter) x
           where u.active and u.source = (select id from hookgate.sources where name = $1) order by h.id";
@@ -143,7 +167,7 @@ pub async fn for_source(
         source,
         period.began_at,
         period.ended_at,
-        runs_automatically,
+        is_rollback,
         Uuid::nil()
     )
     .all(conn)
@@ -178,9 +202,16 @@ pub struct Candidate {
     pub declared: String,
     /// Whether the handler gets that source's events now.
     pub is_subscribed: bool,
-    /// Whether running it could repeat an effect: it is a command, has a conflict, went to a handler that
-    /// may have replaced this one, or went in part to this one.
-    pub is_doubtful: bool,
+    pub provider: String,
+    pub is_sample: bool,
+    pub is_conflict: bool,
+    pub has_removed_secret: bool,
+    /// The subscriptions that sent it to the handler's destination in the handler's place.
+    pub substitutes: Vec<i32>,
+    /// Whether it went to another handler that may have done this one's work.
+    pub went_elsewhere: bool,
+    /// Whether the handler has got some of its events. A batch may be sent as a whole.
+    pub is_partly_sent: bool,
 }
 
 /// Those of these deliveries that were recorded in a gap, and have an event of a type that both filters take. A
@@ -190,15 +221,6 @@ pub async fn candidates(
     gap: &Gap,
     ids: &[Uuid],
 ) -> sqlx::Result<Vec<Candidate>> {
-    let went_to = |handler: &str| {
-        format!(
-            "exists (select from (select subscription from hookgate.jobs where delivery = d.id
-                                   union all
-                                  select subscription from hookgate.attempts where retention = d.retention and delivery = d.id) x
-                       join hookgate.handlers h on h.id = (select handler from hookgate.subscriptions where id = x.subscription)
-                      where {handler})"
-        )
-    };
     let has_type = |patterns| {
         format!(
             "exists (select from unnest({patterns}::text[]) as p(type) where {})",
@@ -206,31 +228,42 @@ pub async fn candidates(
         )
     };
     let query = format!(
-        "select d.id, d.received_at, t.name as declared, u.active as is_subscribed,
-                t.provider = 'api' or d.conflict_with is not null or {} or d.events > 1 and {} as is_doubtful
+        "select d.id, d.received_at, t.name as declared, u.active as is_subscribed, t.provider,
+                coalesce(d.sender ?| array['test', 'sample'], false) as is_sample, d.conflict_with is not null as is_conflict,
+                coalesce(d.received_at <= $9, false) as has_removed_secret,
+                coalesce(got.substitutes, '{{}}') as substitutes, got.by_other is true as went_elsewhere,
+                got.by_own is true as is_partly_sent
            from hookgate.deliveries d
            join hookgate.sources t on t.id = (select coalesce(template, id) from hookgate.sources where id = d.source)
            join hookgate.subscriptions u on u.source = t.id and u.handler = $2
+           join hookgate.handlers own on own.id = $2 and own.replaced_at is null
+          cross join lateral (
+                select count(*) > 0 as by_any, bool_or(h.id = own.id) as by_own,
+                       array_agg(x.subscription) filter (
+                           where h.id <> own.id and h.destination = own.destination
+                             and (h.selected_at >= $3 and not m.has_missed_too or own.id = any(h.replaced_by))) as substitutes,
+                       -- A younger handler may be this one under a new name, and so may one that no worker has any more.
+                       -- One that has missed the delivery too did not stand in, nor did one whose filter was set when
+                       -- this handler was created.
+                       bool_or(h.id <> own.id
+                               and (h.selected_at >= $3
+                                    or not $7 and h.id > own.id and h.selected_at is distinct from own.created_at
+                                    or not exists (select from hookgate.workers w
+                                                    where h.name = any(w.handlers)
+                                                      and w.heartbeat_at > now() - interval '20 seconds'))
+                               and not m.has_missed_too) as by_other
+                  from (select subscription from hookgate.jobs where delivery = d.id
+                         union
+                        select subscription from hookgate.attempts where retention = d.retention and delivery = d.id) x
+                  join hookgate.handlers h on h.id = (select handler from hookgate.subscriptions where id = x.subscription),
+                       lateral (select exists (select from hookgate.missed_jobs
+                                                where delivery = d.id and handler = h.id) as has_missed_too) m
+                ) got
           where d.id = any($1) and d.recorded_at between $3 and $4 and d.erased_at is null and d.restored_at is null
-            and ($8::int[] is null or t.id = any($8) and (d.sender -> 'test') is null)
-            and {} and {} and (d.events > 1 or not {}) and (d.conflict_with is null or d.events > 1 or {})",
-        // A younger handler may be this one under a new name, and so may one that no worker has any more. One that has
-        // missed the delivery too did not stand in, nor did one whose filter was set when this handler was created.
-        went_to(
-            "h.id <> $2
-             and (h.selected_at >= $3
-                  or not $7 and h.id > $2
-                     and h.selected_at is distinct from (select created_at from hookgate.handlers where id = $2)
-                  or not exists (select from hookgate.workers w
-                                  where h.name = any(w.handlers) and w.heartbeat_at > now() - interval '20 seconds'))
-             and not exists (select from hookgate.missed_jobs m where m.delivery = d.id and m.handler = h.id)"
-        ),
-        // A batch may be sent as a whole.
-        went_to("h.id = $2"),
+            and ($8::int[] is null or t.id = any($8)) and {} and {}
+            and (d.events > 1 or got.by_own is not true and (d.conflict_with is null or got.by_any))",
         has_type("$5"),
         has_type("$6"),
-        went_to("h.id = $2"),
-        went_to("true")
     );
     let [before, after] = [&gap.before, &gap.after].map(|it| match gap.ignores_stored_types {
         true => vec![like("*")],
@@ -245,8 +278,9 @@ pub async fn candidates(
         ended_at,
         before,
         after,
-        gap.runs_automatically,
-        gap.sources.as_deref()
+        gap.is_rollback,
+        gap.sources.as_deref(),
+        gap.removed_secret_until
     )
     .all(conn)
     .await
@@ -256,6 +290,6 @@ pub async fn candidates(
 pub async fn overdue_handlers(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
     let query = "\
          select distinct h.name from hookgate.selection_gaps g join hookgate.handlers h on h.id = g.handler
-          where g.ended_at < now() - interval '1 minute' order by 1";
+          where g.ended_at < now() - interval '1 minute' and g.aspect is distinct from 'replacement' order by 1";
     sql!(query).values(conn).await
 }

@@ -18,7 +18,7 @@
 
 pub mod extraction;
 pub mod filters;
-pub(crate) mod first_handlers;
+pub mod first_handlers;
 pub mod gaps;
 pub mod skip_rules;
 

@@ -90,12 +90,12 @@ pub(crate) async fn upsert_handlers(
              on conflict (name) do update
             set kind = excluded.kind, sources = excluded.sources, patterns = excluded.patterns,
                 ordering = excluded.ordering, release = excluded.release, routing = excluded.routing,
-                retired_at = null
+                retired_at = null, replaced_at = null, replaced_by = '{}'
           where h.release <= excluded.release
             and ((h.kind, h.sources, h.patterns, h.ordering, h.release, h.routing)
                  is distinct from (excluded.kind, excluded.sources, excluded.patterns, excluded.ordering,
                                    excluded.release, excluded.routing)
-                 or h.retired_at is not null)";
+                 or h.retired_at is not null or h.replaced_at is not null)";
     let statement = sql!(query, release)
         .bind_column(handlers, |handler| handler.name.as_str())
         .bind_column(handlers, |handler| handler.kind)
@@ -110,7 +110,7 @@ pub(crate) async fn upsert_handlers(
 #[derive(Debug)]
 pub(crate) struct Candidates {
     pub(crate) sources: Vec<CandidateSource>,
-    /// The handlers that are not retired.
+    /// The handlers that are neither retired nor replaced.
     pub(crate) handlers: Vec<CandidateHandler>,
     /// The active subscriptions.
     pub(crate) links: Vec<Link>,
@@ -157,8 +157,7 @@ pub(crate) async fn candidates(conn: &mut PgConnection) -> sqlx::Result<Candidat
                 case when aliases = '{}' then id
                      else (select min(a.id) from hookgate.sources a where a.id = any(s.aliases || s.id)) end as first
            from hookgate.sources s where template is null";
-    let handlers =
-        "select id, name, sources, release from hookgate.handlers where retired_at is null";
+    let handlers = "select id, name, sources, release from hookgate.handlers where retired_at is null and replaced_at is null";
     let links = "\
          select u.id, u.source, u.handler,
                 coalesce(u.paused_at, (select paused_at from hookgate.sources where id = u.source)) is not null as is_paused
