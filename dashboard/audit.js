@@ -57,6 +57,7 @@ const SENTENCES = {
     detail.handler && ` of ${detail.handler}`,
     detail.delivery && [' for ', delivery(detail.delivery)],
   ],
+  'handler.forget_type': ({ object, detail }) => [`made ${object} forget the event types ${detail.types}`],
   'handler.retry': ({ object, detail }) => [`chose “Retry now” for ${object}`, detail.retried === 0 && ', which changed nothing'],
   'handler.retire': ({ object }) => `retired the handler ${object}`,
   'handler.replace': ({ object, detail }) => `replaced ${object} with ${detail.by}`,

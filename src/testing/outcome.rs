@@ -42,7 +42,9 @@ impl Outcome {
     pub(super) fn from_job(outcome: &job::Outcome) -> Self {
         match *outcome {
             job::Outcome::Ok | job::Outcome::Skipped | job::Outcome::Unhandled => Self::Ok,
-            job::Outcome::Unprepared => Self::Failed { retry_after: None },
+            job::Outcome::Unprepared | job::Outcome::NoLongerHandled => {
+                Self::Failed { retry_after: None }
+            }
             job::Outcome::Failed { retry_after } => Self::Failed { retry_after },
             job::Outcome::Permanent => Self::Permanent,
             job::Outcome::Timeout => Self::Timeout,

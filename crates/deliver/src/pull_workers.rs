@@ -16,6 +16,7 @@ use chrono::{DateTime, Utc};
 use hookgate_base::unpack::run_blocking_if;
 use hookgate_base::{locked, sealing};
 use hookgate_store::database::{query, with_timeout};
+use hookgate_store::job::Outcome;
 use hookgate_store::sql::config::handler_identity;
 use hookgate_store::sql::queue::holds;
 use hookgate_store::sql::queue::jobs::Job;
@@ -378,7 +379,10 @@ impl Worker {
     ) -> Result<(), PullError> {
         let active = self.pull_handler(handler)?;
         let worker = pull::claimant(handler, claim);
-        let outcome = result.outcome.as_str();
+        let mut stored_as = vec![result.outcome.as_str()];
+        if result.outcome == Outcome::Unhandled {
+            stored_as.push(Outcome::NoLongerHandled.as_str());
+        }
         let leased = self
             .query(async |conn| pulled::one(conn, worker, ticket.key).await)
             .await?;
@@ -410,7 +414,7 @@ impl Worker {
         let before = self
             .query(async |conn| pulled::outcome(conn, worker, key, attempt).await)
             .await?;
-        if before.as_deref() == Some(outcome) {
+        if before.is_some_and(|outcome| stored_as.contains(&outcome.as_str())) {
             Ok(())
         } else {
             Err(PullError::Lost)

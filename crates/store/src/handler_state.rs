@@ -38,6 +38,9 @@ pub struct Cause {
     /// Whether the request was sent, and then timed out or lost its connection.
     #[serde(default)]
     pub is_unanswered: bool,
+    /// Whether the application has no function for the event's type, although it has handled that type before.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_no_longer_handled: bool,
 }
 
 impl Cause {

@@ -15,6 +15,7 @@
 //! held    → superseded   a newer version of its key starts
 //! held    → stale     a newer version of its key was handled
 //! running → dead      no retries or time left, permanent error, or the handler ended its transaction
+//! running → dead      overtaken: it is no longer handled, and a later job of its batch and lane has succeeded
 //! running → ready     returned to the queue before it ran
 //! running → ready     its worker stopped sending heartbeats, or interrupted it to shut down
 //! running → dead      poison: too many workers crashed while running it, or one gateway after another cut it off
@@ -51,6 +52,8 @@ pub enum Outcome {
     Skipped,
     /// The application has no handler for the event. The job ends, and a plain replay runs it again.
     Unhandled,
+    /// The application has no handler for the event, but has handled its type before. This is a failure.
+    NoLongerHandled,
     /// A forward's script did not end, or a fetch failed. Nothing was sent, and a retry may succeed.
     Unprepared,
     /// The handler returned a permanent error, so the job is not retried.
@@ -89,7 +92,7 @@ impl Outcome {
             Self::Ok => "ok",
             Self::Skipped => "skipped",
             Self::Unhandled => "unhandled",
-            Self::Failed { .. } | Self::Unprepared => "failed",
+            Self::Failed { .. } | Self::Unprepared | Self::NoLongerHandled => "failed",
             Self::Permanent | Self::Escaped => "permanent",
             Self::Timeout => "timeout",
             Self::Panic => "panic",
@@ -132,6 +135,8 @@ pub enum DeadReason {
     TransactionEscaped,
     /// An operator cancelled or rejected the job, or the job was held and nobody approved it in time.
     Cancelled,
+    /// A later job of its lane has succeeded, so a retry could overwrite newer data.
+    Overtaken,
 }
 
 impl DeadReason {
@@ -143,6 +148,7 @@ impl DeadReason {
             Self::Poison => "poison",
             Self::TransactionEscaped => "transaction_escaped",
             Self::Cancelled => "cancelled",
+            Self::Overtaken => "overtaken",
         }
     }
 
@@ -248,7 +254,7 @@ pub fn decide(outcome: &Outcome, history: History, policy: &Policy, jitter: f64)
             starts_timer: false,
         },
         Outcome::Failed { retry_after } => after_failure(*retry_after, history, policy, jitter),
-        Outcome::Timeout | Outcome::Panic | Outcome::Unprepared => {
+        Outcome::Timeout | Outcome::Panic | Outcome::Unprepared | Outcome::NoLongerHandled => {
             after_failure(None, history, policy, jitter)
         }
     }

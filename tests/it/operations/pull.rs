@@ -600,3 +600,22 @@ async fn a_worker_reports_the_details_of_a_failure_and_an_unhandled_event() {
     assert_eq!(delivery["attempts"][1]["output"], "Failed step: mail");
     gateway.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unhandled_event_is_retried_if_its_type_was_handled_before() {
+    let database = database().await;
+    let gateway = start(&database, AGENT, Vec::new()).await;
+    deliver(&gateway, "evt_1", "in_1").await;
+    let accept = "insert into hookgate.streaks (handler, accepted_types)
+                  select name, array[event_type] from hookgate.handlers, hookgate.deliveries";
+    let pool = database.pool().await;
+    sqlx::query(accept).execute(&pool).await.unwrap();
+
+    let first = next(&gateway, "old").await;
+    for _ in 0..2 {
+        let unhandled = json!({"unhandled": true});
+        assert_eq!(report(&gateway, "ack", "old", &first, unhandled).await, 200);
+    }
+    assert_eq!(next(&gateway, "new").await["delivery"], first["delivery"]);
+    gateway.shutdown().await;
+}

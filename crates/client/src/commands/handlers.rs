@@ -8,6 +8,7 @@ use hookgate_operations::handlers::api::{
     CatchUpRequest, CaughtUp, Handler, Handover, OutageState, RedriveRequest, RetireRequest,
     Retirement,
 };
+use hookgate_operations::jobs::api::{ForgetTypeRequest, ForgottenTypes};
 
 use crate::confirm::{self, ConfirmArg};
 use crate::format::text;
@@ -19,6 +20,18 @@ use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run,
 pub(crate) enum Command {
     /// List the handlers with their sources, pauses and workers
     List,
+    /// Stop retrying the events of a type whose function you have removed on purpose
+    #[command(
+        after_help = "Failing and future events of the type then end as `unhandled`, and its dead jobs are dismissed. \
+                      You can still replay them. The handler learns the type again when such an event succeeds."
+    )]
+    ForgetType {
+        /// The handler's name
+        name: Name,
+        /// The event type, or a pattern such as "invoice.*"
+        #[arg(value_name = "TYPE")]
+        event: String,
+    },
     /// Retire a handler: it gets no more events, and its queued jobs are cancelled
     #[command(
         after_help = "Remove the handler from your code and configuration first. Otherwise a gateway that still has \
@@ -80,6 +93,13 @@ impl Run for Command {
                 };
                 screen.table(&table(&items, &breakers));
                 screen.value(&serde_json::json!({ "items": items }));
+            }
+            Command::ForgetType { name, event } => {
+                let path = format!("handlers/{name}/forget-type");
+                let request = ForgetTypeRequest { event };
+                let done = client.post::<ForgottenTypes>(&path, &request).await?;
+                screen.lines(&forgotten(&name, &done));
+                return Ok(screen.done(&done));
             }
             Command::Retire { name, yes, count } => {
                 if !yes && is_served(client, &name).await? {
@@ -177,6 +197,24 @@ impl Run for Command {
         }
         Ok(Exit::Done)
     }
+}
+
+fn forgotten(name: &Name, done: &ForgottenTypes) -> Vec<String> {
+    let mut lines = vec![if done.types.is_empty() {
+        format!("Nothing to forget: {name} has accepted no such type, or has already forgotten it.")
+    } else {
+        let types = text(&done.types.join(", "));
+        format!("{name} has forgotten {types}. Such events now end as unhandled.")
+    }];
+    if done.retried > 0 {
+        let jobs = counted(done.retried, "failed job is", "failed jobs are");
+        lines.push(format!("{jobs} tried once more."));
+    }
+    if done.dismissed > 0 {
+        let jobs = counted(done.dismissed, "dead job", "dead jobs");
+        lines.push(format!("Dismissed {jobs}."));
+    }
+    lines
 }
 
 async fn is_served(client: &Client, name: &Name) -> Result<bool, Failure> {

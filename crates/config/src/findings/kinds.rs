@@ -175,9 +175,9 @@ declare! {
         .link("deliveries?handler={about}&state=dead");
 
     JOB_OVERTAKEN = FindingKind::error("job.overtaken", DeadJobs)
-        .meaning("A handler rejected events of a type that it had never accepted, and later events of their records \
-                  went ahead. Their jobs are dead, so that they can't overwrite newer data. Each handler and type \
-                  has its own finding, which lasts until the jobs are replayed or dismissed.")
+        .meaning("A handler rejected events of a type that it had never accepted or no longer handles, and later events of \
+                  their records went ahead. Their jobs are dead, so that they can't overwrite newer data. Each \
+                  handler and type has its own finding, which lasts until the jobs are replayed or dismissed.")
         .advice("If the handler needs this type, fix it. `hookgate replay --handler {handler} --event '{event_type}' \
                  --state dead --run-later-events --plan` then shows how to run these events and the later ones in \
                  order. Otherwise list only the types that it needs in `events`, and run `hookgate jobs dismiss \

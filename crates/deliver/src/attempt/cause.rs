@@ -20,6 +20,7 @@ pub(super) fn cause(result: &AttemptResult, handler: &Handler) -> Option<Cause> 
     let text = match (&result.outcome, result.exit, result.status) {
         (Outcome::Timeout, ..) => format!("timed out after {}", show_duration(handler.timeout)),
         (Outcome::Panic, ..) => "the handler panicked".to_owned(),
+        (Outcome::NoLongerHandled, ..) => "the application no longer handles this type".to_owned(),
         (Outcome::Unprepared, ..) => "its fetch or script failed".to_owned(),
         (Outcome::Failed { .. }, Some(exit), _) => format!("the program {}", describe_exit(exit)),
         (Outcome::Failed { .. } | Outcome::Deferred { .. }, _, Some(status)) => {
@@ -49,5 +50,6 @@ pub(super) fn cause(result: &AttemptResult, handler: &Handler) -> Option<Cause> 
         text,
         status: result.status,
         is_unreachable,
+        is_no_longer_handled: result.outcome == Outcome::NoLongerHandled,
     })
 }

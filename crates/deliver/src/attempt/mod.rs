@@ -16,6 +16,7 @@ mod fast_commit;
 pub mod fetch;
 mod interrupt;
 mod job_update;
+mod no_longer_handled;
 mod observe;
 pub(crate) mod payload;
 mod pulled;

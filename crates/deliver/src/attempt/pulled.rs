@@ -11,7 +11,8 @@ impl Attempt<'_> {
     ///
     /// The result is stored first, because a report that comes late or twice must count for nothing. A database error
     /// is not retried here, because the pull worker repeats a report that fails.
-    pub(crate) async fn conclude_pulled(&self, result: AttemptResult) -> sqlx::Result<bool> {
+    pub(crate) async fn conclude_pulled(&self, mut result: AttemptResult) -> sqlx::Result<bool> {
+        self.fail_if_no_longer_handled(&mut result).await;
         let transition = self.decide(&result).await;
         match self.store(&result, transition, None, None).await {
             Ok(applied) if applied.is_stored() => {}
@@ -40,6 +41,7 @@ impl Attempt<'_> {
             Outcome::Failed { .. } if !result.is_handler_failure => {
                 self.with_failure_details(result, HealthReport::Failed(Failure::default()))
             }
+            Outcome::NoLongerHandled => HealthReport::Succeeded,
             // No worker has seen the job.
             Outcome::Held { .. } => HealthReport::Unclear,
             _ if result.called == Some(false) => HealthReport::Unclear,

@@ -166,6 +166,7 @@ impl<'a> Attempt<'a> {
                 if result.outcome == Outcome::Ok && result.unhandled.contains(0) {
                     result.outcome = Outcome::Unhandled;
                     result.answer = None;
+                    self.fail_if_no_longer_handled(&mut result).await;
                 }
                 if let Some(span) = span {
                     span.end(&active.handler, &delivery, job, &result);

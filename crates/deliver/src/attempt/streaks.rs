@@ -23,7 +23,7 @@ use crate::Worker;
 /// The shortest time between two writes.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How many of a handler's ordered events are looked up in one write, to learn their types.
+/// How many of a handler's events are looked up in one write, to learn their types.
 const MAX_ACCEPTED_EVENTS: usize = 200;
 
 /// The changes that are not written yet, by handler.
@@ -38,7 +38,7 @@ impl Streaks {
         self.change(handler, |streak| {
             streak.succeeded = Some(Instant::now());
             streak.failed = None;
-            if job.seq.is_some() && streak.accepted.len() < MAX_ACCEPTED_EVENTS {
+            if streak.accepted.len() < MAX_ACCEPTED_EVENTS {
                 streak.accepted.push((job.delivery, job.event));
             }
         });

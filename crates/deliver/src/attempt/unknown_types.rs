@@ -3,7 +3,8 @@
 //! Some applications respond with an error to every type that they have no code for. Such an event would block its
 //! record until its retries end. So after a few minutes, it lets later events pass if its handler has never accepted an
 //! event of its type. Once one of those has succeeded, the rejected job is dead (`store/sql/ordering/passed.rs`). A type
-//! that has worked before keeps its lane waiting, because its failure is a bug that will be fixed.
+//! that has worked before keeps its lane waiting, because its failure is a bug that will be fixed. That does not hold if
+//! the application says that it no longer has a function for the type, which may be on purpose.
 
 use std::time::Duration;
 
@@ -28,8 +29,8 @@ impl Attempt<'_> {
         history: History,
         wait: Duration,
     ) -> bool {
-        let Self { worker, job, .. } = *self;
-        let handler = &self.claim.active.handler;
+        let Self { claim, job, .. } = *self;
+        let handler = &claim.active.handler;
         let blocks_without_limit =
             history.in_lane && !history.latest && handler.policy.block_for.is_none();
 
@@ -37,10 +38,17 @@ impl Attempt<'_> {
         let age = stamped_at(job.delivery).and_then(|at| (Utc::now() - at).to_std().ok());
         let age = age.max(history.failing).unwrap_or_default();
         let is_overdue = age.saturating_add(wait) > MAX_BLOCKING_TIME;
-        if !(blocks_without_limit && is_overdue && is_rejection(result, handler.kind)) {
+        if !(blocks_without_limit && is_overdue) {
             return false;
         }
+        result.outcome == Outcome::NoLongerHandled
+            || is_rejection(result, handler.kind) && self.has_unknown_type().await
+    }
 
+    /// Whether the handler has never accepted an event of this job's type. It is `false` if the query fails.
+    pub(super) async fn has_unknown_type(&self) -> bool {
+        let Self { worker, job, .. } = *self;
+        let handler = &self.claim.active.handler;
         let has_accepted = query(&worker.pool, async |conn| {
             streaks::has_accepted_type(conn, &handler.name, (job.delivery, job.event)).await
         });

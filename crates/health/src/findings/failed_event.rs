@@ -13,13 +13,15 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::Finding;
+use super::overtaken::advice_to_forget;
 
 /// How many characters of each text are quoted.
 const MAX_QUOTED_CHARS: usize = 200;
 
 /// Selects the jobs `j` that have failed and will be retried.
 const RETRYING: &str = "\
-     select j.delivery, j.retention, j.subscription, j.failing_since as failed_at, j.cause ->> 'text' as cause,
+     select j.delivery, j.event, j.retention, j.subscription, j.failing_since as failed_at, j.cause ->> 'text' as cause,
+            (j.cause ->> 'is_no_longer_handled')::bool is true as is_no_longer_handled,
             (select error from hookgate.attempts a
               where (a.delivery, a.event, a.subscription, a.run) = (j.delivery, j.event, j.subscription, j.run)
               order by a.attempt desc limit 1) as error
@@ -32,6 +34,7 @@ struct FailedEvent {
     event_type: Option<String>,
     error: Option<String>,
     cause: Option<String>,
+    is_no_longer_handled: bool,
 }
 
 /// Describes a failing job of the finding's handler: one that blocks a lane, or else the one that last began to fail.
@@ -60,7 +63,8 @@ async fn describe_blocking(
     };
 
     let query = format!(
-        "select error, cause from ({RETRYING} and (j.lane, j.delivery, j.event) = ($1, $2, $3)) j"
+        "select error, cause, is_no_longer_handled
+           from ({RETRYING} and (j.lane, j.delivery, j.event) = ($1, $2, $3)) j"
     );
     let statement = sql!(
         AssertSqlSafe(query),
@@ -68,13 +72,17 @@ async fn describe_blocking(
         job.delivery,
         job.event
     );
-    let (error, cause) = statement.optional(conn).await?.unwrap_or((None, None));
+    let (error, cause, is_no_longer_handled) = statement
+        .optional(conn)
+        .await?
+        .unwrap_or((None, None, false));
     let event = FailedEvent {
         delivery: job.delivery,
         provider_id: job.event_id,
         event_type: job.event_type,
         error,
         cause,
+        is_no_longer_handled,
     };
     add_event(finding, event);
 
@@ -86,6 +94,12 @@ async fn describe_blocking(
             ". In all, {} events wait behind {} failed ones",
             blocked.waiting, blocked.lanes
         );
+    }
+
+    finding.detail["blocked"] = json!(job.waiting);
+    finding.detail["skip_command"] = json!(job.skip_command);
+    if is_no_longer_handled {
+        return Ok(true);
     }
 
     let event = (job.delivery, job.event);
@@ -105,9 +119,6 @@ async fn describe_blocking(
             blocked.handler
         );
     }
-
-    finding.detail["blocked"] = json!(job.waiting);
-    finding.detail["skip_command"] = json!(job.skip_command);
     Ok(true)
 }
 
@@ -117,7 +128,7 @@ pub(super) async fn describe_dead(
     finding: &mut Finding,
 ) -> sqlx::Result<()> {
     let jobs = "\
-         select delivery, retention, subscription, died_at as failed_at, error,
+         select delivery, event, retention, subscription, died_at as failed_at, error, false as is_no_longer_handled,
                 (select case when a.status is not null then 'status ' || a.status
                              when a.outcome = 'timeout' then 'timed out'
                              when a.called is false then 'nothing could be sent' end
@@ -131,9 +142,11 @@ pub(super) async fn describe_dead(
 
 async fn describe(conn: &mut PgConnection, finding: &mut Finding, jobs: &str) -> sqlx::Result<()> {
     let query = format!(
-        "select j.delivery, j.error, j.cause, d.provider_id, d.event_type
+        "select j.delivery, j.error, j.cause, j.is_no_longer_handled,
+                case when d.batch is null then d.provider_id else d.batch -> j.event ->> 'id' end as provider_id,
+                case when d.batch is null then d.event_type else d.batch -> j.event ->> 'type' end as event_type
            from ({jobs}) j
-           left join lateral (select provider_id, event_type from hookgate.deliveries
+           left join lateral (select provider_id, event_type, batch from hookgate.deliveries
                                where id = j.delivery and retention = j.retention limit 1) d on true
           where (select handler from hookgate.subscriptions where id = j.subscription)
                 = (select id from hookgate.handlers where name = $1)
@@ -147,6 +160,14 @@ async fn describe(conn: &mut PgConnection, finding: &mut Finding, jobs: &str) ->
 }
 
 fn add_event(finding: &mut Finding, event: FailedEvent) {
+    if event.is_no_longer_handled {
+        let event_type = event.event_type.as_deref().unwrap_or_default();
+        finding.advice = format!(
+            "Deploy the function for this type again, and its events are delivered. {}",
+            advice_to_forget(&finding.about, event_type)
+        );
+    }
+
     let error = event.error.filter(|error| sealed_text(error).is_none());
     let error = error.as_deref().map(quotable);
     let cause = event.cause.as_deref().map(quotable);

@@ -1,5 +1,6 @@
-//! Reports the jobs that are dead because their handler rejected a type that it has never accepted, and later events
-//! went ahead. Each type is a finding, because each needs its own decision: to handle the type, or not to subscribe to it.
+//! Reports the jobs that are dead because their handler rejected a type that it has never accepted or no longer handles,
+//! and later events went ahead. Each type is a finding, because each needs its own decision:
+//! to handle the type, or to give it up.
 
 use hookgate_base::counted;
 use hookgate_config::builtin_source::SOURCE;
@@ -21,17 +22,22 @@ struct Overtaken {
     handler: String,
     takes_alerts: bool,
     event_type: String,
+    /// Whether the handler has accepted the type, before or since.
+    is_accepted: bool,
     jobs: i64,
     recent: i64,
 }
 
 pub(super) async fn overtaken_jobs(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let query = format!(
-        "select h.name as handler, h.sources = $1 as takes_alerts, coalesce({EVENT_TYPE}, '') as event_type,
+        "select h.name as handler, h.sources = $1 as takes_alerts, t.event_type,
+                bool_or(t.event_type = any(s.accepted_types)) is true as is_accepted,
                 count(*) as jobs, count(*) filter (where e.died_at > now() - $2) as recent
            from hookgate.dead e
            join hookgate.subscriptions u on u.id = e.subscription
            join hookgate.handlers h on h.id = u.handler
+           left join hookgate.streaks s on s.handler = h.name
+          cross join lateral (select coalesce({EVENT_TYPE}, '') as event_type offset 0) t
           where e.reason = 'overtaken' and e.redriven_to is null and not e.erased and e.dismissed_at is null
           group by 1, 2, 3 order by min(e.died_at), 1, 3 limit $3"
     );
@@ -45,12 +51,11 @@ fn finding(found: Overtaken) -> Finding {
     let handler = &found.handler;
     let pattern = pattern_for(&found.event_type);
     let summary = format!(
-        "{} in handler {handler}: it has rejected `{pattern}`, a type that it had never accepted, and later events of \
-         the same record went ahead",
+        "{} in handler {handler}: it did not accept `{pattern}`, and later events of the same record went ahead",
         counted(found.jobs, "job is dead", "jobs are dead")
     );
 
-    Finding::new(
+    let finding = Finding::new(
         &kinds::JOB_OVERTAKEN,
         &format!("{handler}:{pattern}"),
         summary,
@@ -58,7 +63,23 @@ fn finding(found: Overtaken) -> Finding {
     .count(found.jobs)
     .detail(json!({ "handler": handler, "event_type": pattern, "jobs": found.recent }))
     .recent_if(found.recent > 0)
-    .event_if(!found.takes_alerts)
+    .event_if(!found.takes_alerts);
+    if !found.is_accepted {
+        return finding;
+    }
+
+    finding.advice(format!(
+        "Once the application handles this type, `hookgate replay --handler {handler} --event '{pattern}' --state dead \
+         --run-later-events --plan` shows how to run these events and the later ones in order. {}",
+        advice_to_forget(handler, &found.event_type)
+    ))
+}
+
+pub(super) fn advice_to_forget(handler: &str, event_type: &str) -> String {
+    format!(
+        "If you removed the function on purpose, run `hookgate handlers forget-type {handler} '{}'`",
+        pattern_for(event_type)
+    )
 }
 
 /// Returns a pattern that matches the type, and is harmless in a shell's single quotes, in a chat and in a URL's path.

@@ -156,6 +156,27 @@ pub struct CancelResult {
     pub confirmation: Option<Confirmation>,
 }
 
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ForgetTypeRequest {
+    /// An event type; `*` matches any characters.
+    pub event: String,
+}
+
+impl RequestBody for ForgetTypeRequest {
+    const EXAMPLE: &'static str = r#"{"event": "invoice.created"}"#;
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct ForgottenTypes {
+    /// The matching types that the handler had accepted.
+    pub types: Vec<String>,
+    /// The number of failed jobs that are tried again now. They end as `unhandled`.
+    pub retried: i64,
+    /// The number of dead jobs that were dismissed.
+    pub dismissed: i64,
+}
+
 /// Selects the dead jobs to dismiss.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -2,6 +2,7 @@
 
 pub mod api;
 mod dismiss;
+mod forget_type;
 pub mod routes;
 mod sql;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use hookgate_api::confirmation::{Confirmation, confirm_jobs, planned_at, reason};
 use hookgate_api::{
     AFTER, ApiError, BEFORE, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, OperatorState,
-    Page, Parameter, Parameters, Role, Routes, SOURCE, TENANT, cursor,
+    Page, Parameter, Parameters, Path, Role, Routes, SOURCE, TENANT, cursor,
 };
 use hookgate_config::check_tenant;
 use hookgate_store::hashes::storable_key;
@@ -15,7 +15,7 @@ use sqlx::PgConnection;
 
 use super::api::{
     CancelListRequest, CancelRequest, CancelResult, DeadJob, DismissJobsRequest, DismissResult,
-    MAX_TAIL_JOBS, QueuedJob, QueuedState,
+    ForgetTypeRequest, ForgottenTypes, MAX_TAIL_JOBS, QueuedJob, QueuedState,
 };
 use super::sql::{self, Dismissible, Filter};
 use super::{JobFilter, dismiss};
@@ -33,6 +33,7 @@ pub fn table(routes: Routes) -> Routes {
         .get_for_tenants("/jobs", "Lists unfinished jobs, newest delivery first", SEARCH, list)
         .post(Role::Operate, "/jobs/cancel", "Cancels unfinished jobs; supports a dry run", cancel)
         .post(Role::Operate, "/jobs/cancel/bulk", "Cancels the listed jobs in one request", cancel_list)
+        .post(Role::Operate, "/handlers/{name}/forget-type", "Stops retrying the events of a type whose function was removed on purpose", forget_type)
 }
 
 /// How many jobs a filtered search examines for one page.
@@ -263,6 +264,19 @@ async fn cancel_list(
     )
     .await?;
     (operator.work_queued)();
+    Ok(Json(done))
+}
+
+async fn forget_type(
+    operator: OperatorState,
+    caller: Caller,
+    Path(handler): Path<String>,
+    Body(ForgetTypeRequest { event }): Body<ForgetTypeRequest>,
+) -> JsonResult<ForgottenTypes> {
+    let pattern = event
+        .parse()
+        .map_err(|why| ApiError::Invalid(format!("event: {why}")))?;
+    let done = super::forget_type::forget_type(&operator, &handler, &pattern, &caller.name).await?;
     Ok(Json(done))
 }
 

@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::sql::admin::cancel::Picked;
+use hookgate_store::sql::queue::streaks::EVENT_TYPE;
 use hookgate_store::sql::requests::tenants;
 use hookgate_store::sql::retention::restored::all_dead;
 use hookgate_store::sql::retention::scope::{selects_by_name, serves};
@@ -11,6 +12,29 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::api::{DeadJob, NamedJob, QueuedJob};
+
+#[derive(Debug, FromRow)]
+pub(super) struct FailedJob {
+    pub(super) delivery: Uuid,
+    pub(super) event: i32,
+    pub(super) subscription: i32,
+    pub(super) event_type: String,
+}
+
+/// The handler's jobs that wait for a retry because the application no longer handles their type.
+pub(super) async fn no_longer_handled(
+    conn: &mut PgConnection,
+    handler: &str,
+) -> sqlx::Result<Vec<FailedJob>> {
+    let query = format!(
+        "select e.delivery, e.event, e.subscription, coalesce({EVENT_TYPE}, '') as event_type
+           from hookgate.jobs e
+          where e.failing_since is not null and e.state = 'waiting' and (e.cause ->> 'is_no_longer_handled')::bool
+            and (select handler from hookgate.subscriptions where id = e.subscription)
+                = (select id from hookgate.handlers where name = $1)"
+    );
+    sql!(AssertSqlSafe(query), handler).all(conn).await
+}
 
 /// Selects jobs. `None` matches any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

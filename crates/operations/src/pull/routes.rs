@@ -239,7 +239,8 @@ pub(crate) struct JobDone {
     result: Option<Box<RawValue>>,
     /// Up to 1,000 messages for the source `@outbox`. They are published if, and only if, this report ends the job.
     publish: Option<Vec<NewMessage>>,
-    /// Whether the worker has no handler for this event. The job then ends as `unhandled`, and a replay runs it again.
+    /// Whether the worker has no handler for this event. The job then ends as `unhandled`, or fails if its type has been
+    /// handled before.
     #[serde(default)]
     unhandled: bool,
 }

@@ -19,6 +19,10 @@ fn each_outcome_has_its_transition() {
         (Outcome::Skipped, Transition::Done),
         (Outcome::Unhandled, Transition::Done),
         (Outcome::Unprepared, Transition::Retry { wait: secs(5) }),
+        (
+            Outcome::NoLongerHandled,
+            Transition::Retry { wait: secs(5) },
+        ),
         (Outcome::Permanent, Transition::Dead(DeadReason::Permanent)),
         (
             Outcome::Escaped,
@@ -72,7 +76,7 @@ fn documented_transitions() -> Vec<(&'static str, &'static str)> {
 #[test]
 fn every_transition_is_documented_and_every_state_is_in_the_schema() {
     let told = documented_transitions();
-    assert_eq!(told.len(), 24);
+    assert_eq!(told.len(), 25);
     let wait = secs(1);
     for transition in [
         Transition::Done,

@@ -13,7 +13,7 @@ use crate::support::gateway::Signed;
 use crate::support::one_forward::OneForward;
 use crate::support::operator::{command, erase, get, post};
 use crate::support::postgres::each_case;
-use crate::support::rows::tables_with;
+use crate::support::rows::{count, tables_with};
 use crate::support::sealing::KEY;
 use crate::support::work::{number, unfinished};
 
@@ -76,6 +76,22 @@ struct Fixture {
 
 impl Fixture {
     async fn start(options: &str) -> Self {
+        Self::with_retries("attempts = 2\nretry = ['10ms']", options).await
+    }
+
+    /// Starts with an application that has handled `UPDATED` as `evt_1`, and has then been rolled back.
+    async fn rolled_back(retry_delay: &str, options: &str) -> Self {
+        let retries = format!("attempts = 1000\nretry = ['{retry_delay}']");
+        let app = Self::with_retries(&retries, options).await;
+        app.deploy_all_handlers();
+        app.deliver(&[("evt_1", UPDATED, 1)]).await;
+        app.wait_for_one("streaks where accepted_types = '{invoice.updated}'")
+            .await;
+        app.application.lock().unwrap().handles_all = false;
+        app
+    }
+
+    async fn with_retries(retries: &str, options: &str) -> Self {
         let application = Arc::<Mutex<Application>>::default();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -84,7 +100,6 @@ impl Fixture {
             .with_state(Arc::clone(&application));
         tokio::spawn(async move { axum::serve(listener, router).await });
 
-        let retries = "attempts = 2\nretry = ['10ms']";
         let lines = format!(
             "to = 'http://{address}/'\nsecret = {{ env = 'APP_SECRET' }}\n{retries}\n{options}"
         );
@@ -94,8 +109,13 @@ impl Fixture {
         }
     }
 
-    /// Queues events of one invoice, each with its id, type and version, and then lets them all run.
     async fn deliver(&self, events: &[(&str, &str, i64)]) {
+        self.send(events).await;
+        self.wait_until_idle().await;
+    }
+
+    /// Queues events of one invoice, each with its id, type and version, and then lets them all run.
+    async fn send(&self, events: &[(&str, &str, i64)]) {
         post(&self.forward.running, "pause", json!({"all": true})).await;
         for (id, kind, version) in events {
             let data = json!({"object": {"id": "in_1", "object": "invoice"}});
@@ -103,7 +123,10 @@ impl Fixture {
             self.forward.send(Signed::stripe(event.to_string())).await;
         }
         post(&self.forward.running, "resume", json!({"all": true})).await;
-        self.wait_until_idle().await;
+    }
+
+    async fn wait_for_one(&self, rows: &str) {
+        eventually(rows, 1, async || count(&self.forward.pool, rows).await).await;
     }
 
     async fn wait_until_idle(&self) {
@@ -205,6 +228,82 @@ async fn an_unhandled_event_is_listed_and_a_plain_replay_runs_it_with_the_same_k
     app.replay("evt_2", json!({})).await;
     assert_eq!(app.handled(), ["evt_1", "evt_2"]);
     app.forward.running.shutdown().await;
+}
+
+#[tokio::test]
+async fn events_of_a_function_that_was_rolled_back_are_delivered_once_it_is_back() {
+    for options in each_case([
+        "order = 'object'",
+        "order = 'none'",
+        "order = 'lane'\nbatch = { wait = '50ms' }",
+        "order = 'none'\nbatch = { wait = '50ms' }",
+    ]) {
+        let app = Fixture::rolled_back("50ms", options).await;
+        app.send(&[
+            ("evt_2", PAID, 2),
+            ("evt_3", UPDATED, 3),
+            ("evt_4", UPDATED, 4),
+        ])
+        .await;
+        app.wait_for_one("handlers where exists (select from hookgate.jobs where failures > 1)")
+            .await;
+
+        app.deploy_all_handlers();
+        app.wait_until_idle().await;
+        let mut handled = app.handled();
+        if options.contains("none") {
+            handled.sort();
+        }
+        assert_eq!(handled, ["evt_1", "evt_2", "evt_3", "evt_4"], "{options}");
+        app.forward.running.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn a_removed_function_lets_other_types_pass_and_one_command_ends_its_failures() {
+    for options in each_case(["", "order = 'lane'\nbatch = { wait = '50ms' }"]) {
+        let app = Fixture::rolled_back("1h", options).await;
+        let gateway = &app.forward.running;
+        app.send(&[
+            ("evt_2", UPDATED, 2),
+            ("evt_3", PAID, 3),
+            ("evt_4", UPDATED, 4),
+        ])
+        .await;
+        app.wait_for_one("dead where reason = 'overtaken'").await;
+        app.wait_for_one("jobs where state = 'waiting'").await;
+        assert_eq!(app.handled(), ["evt_1", "evt_3"], "{options}");
+
+        let stuck =
+            "update hookgate.jobs set failures = 5, failing_since = now() - interval '1 hour'";
+        sqlx::query(stuck).execute(&app.forward.pool).await.unwrap();
+        let status = get(gateway, "attention").await;
+        let findings = status["findings"].as_array().unwrap();
+        for kind in ["job.overtaken", "job.retrying"] {
+            let finding = findings.iter().find(|it| it["kind"] == kind).unwrap();
+            let advice = finding["advice"].as_str().unwrap();
+            assert!(
+                advice.contains("`hookgate handlers forget-type app 'invoice.updated'`"),
+                "{advice}"
+            );
+        }
+
+        let (_, printed) = command(gateway, "handlers forget-type app invoice.updated").await;
+        assert!(
+            printed.contains("app has forgotten invoice.updated"),
+            "{printed}"
+        );
+        app.deliver(&[("evt_5", UPDATED, 5)]).await;
+        assert_eq!(app.events_matching("state=dismissed").await, ["evt_2"]);
+        assert_eq!(
+            app.events_matching("state=unhandled").await,
+            ["evt_4", "evt_5"]
+        );
+
+        let (_, printed) = command(gateway, "handlers forget-type app invoice.updated").await;
+        assert!(printed.starts_with("Nothing to forget"), "{printed}");
+        app.forward.running.shutdown().await;
+    }
 }
 
 #[tokio::test]

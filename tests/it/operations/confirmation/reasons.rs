@@ -10,6 +10,7 @@ pub(super) const NOTHING_TO_ALTER: &[(&str, &[&str])] = &[
             "/backfills/{id}/cancel",
             "/configuration/confirm",
             "/erasures/{id}/cancel",
+            "/handlers/{name}/forget-type",
             "/held/{id}/withdraw",
             "/incidents/acknowledge",
             "/incidents/mute",

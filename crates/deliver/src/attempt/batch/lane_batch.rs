@@ -282,10 +282,15 @@ impl<'w> Attempt<'w> {
             if ran.outcome == Outcome::Ok {
                 for (position, one) in batch.jobs[..size].iter_mut().enumerate() {
                     one.record_call(ran.for_job(position));
+                    self.with_job(&one.job)
+                        .fail_if_no_longer_handled(&mut one.result)
+                        .await;
                 }
+                let to_retry = first_to_retry(&batch.jobs[..size]);
                 let is_last = size == batch.jobs.len();
                 let next = next_in_turn(worker, claim, turn_began).and(claim.jobs.get(following));
-                let done = self.complete(&mut batch, size, transaction, next).await;
+                let finished = to_retry.unwrap_or(size);
+                let done = self.complete(&mut batch, finished, transaction, next).await;
                 if has_published {
                     worker.wake.notify_outbox();
                 }
@@ -298,6 +303,9 @@ impl<'w> Attempt<'w> {
                     }
                     Ok(applied) if batch.jobs.is_empty() => {
                         return self.after_storing(Some(applied)).await;
+                    }
+                    Ok(_) if to_retry.is_some() => {
+                        return self.finish_first(batch, StoreAction::Own, None).await;
                     }
                     Ok(_) if is_last => {
                         return self.finish_first(batch, StoreAction::Own, next).await;
@@ -405,4 +413,13 @@ impl<'w> Attempt<'w> {
         self.store_all_with_retries(&batch.lane, &updates).await;
         self.after_storing(Some(applied)).await
     }
+}
+
+/// The position of the first job that the application no longer handles, and that no later job of the call has overtaken.
+fn first_to_retry(jobs: &[PreparedJob<'_>]) -> Option<usize> {
+    let last_success = jobs
+        .iter()
+        .rposition(|one| one.result.outcome == Outcome::Ok);
+    (last_success.unwrap_or(0)..jobs.len())
+        .find(|position| jobs[*position].result.outcome == Outcome::NoLongerHandled)
 }

@@ -5,7 +5,7 @@
 
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_store::database::{begin, with_timeout};
-use hookgate_store::job::{Outcome, Transition};
+use hookgate_store::job::{DeadReason, Outcome, Transition};
 use hookgate_store::outage;
 use hookgate_store::sql::effects::handler_tx;
 use hookgate_store::sql::job_updates::{Applied, JobUpdate};
@@ -26,7 +26,7 @@ type PgTransaction = Transaction<'static, Postgres>;
 
 impl<'w> Attempt<'w> {
     /// The attempt of another job in the same batch.
-    fn with_job<'j>(&'j self, job: &'j Job) -> Attempt<'j> {
+    pub(super) fn with_job<'j>(&'j self, job: &'j Job) -> Attempt<'j> {
         Attempt {
             worker: self.worker,
             claim: self.claim,
@@ -48,7 +48,7 @@ impl<'w> Attempt<'w> {
         let ahead = size.min(batch.jobs.len() - 1);
         let mut updates: Vec<JobUpdate> = batch.jobs[..ahead]
             .iter()
-            .map(|one| self.update_keeping_lane(one, Transition::Done))
+            .map(|one| self.update_keeping_lane(one, final_transition(one)))
             .collect();
         let applied = match transaction {
             Some(tx) => {
@@ -70,10 +70,13 @@ impl<'w> Attempt<'w> {
         if applied.is_stored() {
             batch.parts.drain(..updates.len());
             for mut one in batch.jobs.drain(..updates.len()) {
-                self.observe(&mut one, Transition::Done);
-                self.with_job(&one.job)
-                    .record_streak(&one.result.outcome, Transition::Done);
-                self.with_job(&one.job).notify_waiting_requests(None);
+                let transition = final_transition(&one);
+                self.observe(&mut one, transition);
+                let attempt = self.with_job(&one.job);
+                attempt.record_streak(&one.result.outcome, transition);
+                if transition == Transition::Done {
+                    attempt.notify_waiting_requests(None);
+                }
             }
         }
         Ok(applied)
@@ -202,12 +205,14 @@ impl<'w> Attempt<'w> {
         if unhandled > 0 {
             lane_batches::leave_unhandled(tx, lane, unhandled as i64).await?;
         }
-        let leaving: Vec<JobKey> = others.into_iter().filter_map(own).collect();
-        if !leaving.is_empty() {
-            let has_dead_job = updates
-                .iter()
-                .any(|update| matches!(update.job, Some((_, Transition::Dead(_)))));
-            lane_batches::leave(tx, lane, &leaving, has_dead_job).await?;
+        let (dead, done): (Vec<&JobUpdate>, Vec<&JobUpdate>) = others
+            .into_iter()
+            .partition(|update| matches!(update.job, Some((_, Transition::Dead(_)))));
+        for (group, are_dead) in [(dead, true), (done, false)] {
+            let leaving: Vec<JobKey> = group.into_iter().filter_map(own).collect();
+            if !leaving.is_empty() {
+                lane_batches::leave(tx, lane, &leaving, are_dead).await?;
+            }
         }
 
         let mut applied = savepoints::apply(tx, &updates.iter().collect::<Vec<_>>()).await?;
@@ -216,5 +221,13 @@ impl<'w> Attempt<'w> {
             return Ok((Applied::Unchanged, count));
         }
         Ok((applied.pop().flatten().unwrap_or(Applied::Unclaimed), count))
+    }
+}
+
+/// How a job of a successful call ends. One that is no longer handled ends only if a later job of the call has succeeded.
+fn final_transition(one: &PreparedJob<'_>) -> Transition {
+    match one.result.outcome {
+        Outcome::NoLongerHandled => Transition::Dead(DeadReason::Overtaken),
+        _ => Transition::Done,
     }
 }

@@ -319,6 +319,7 @@ impl Attempt<'_> {
                     ..*self
                 };
                 ready.record_call(ran);
+                self.fail_if_no_longer_handled(&mut ready.result).await;
                 self.end_span(&mut ready);
                 drop((ready.delivery, memory));
                 return attempt

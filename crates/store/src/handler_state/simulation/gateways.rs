@@ -403,6 +403,7 @@ impl<'s> Gateways<'s> {
             status,
             is_unreachable: request.answer == Answer::Refused,
             is_unanswered: request.answer == Answer::Hang,
+            is_no_longer_handled: false,
         };
         let failing_since = self.jobs[id]
             .failure

@@ -98,6 +98,23 @@ pub async fn has_accepted_type(
         .await
 }
 
+pub async fn accepted_types(conn: &mut PgConnection, handler: &str) -> sqlx::Result<Vec<String>> {
+    let query = "select unnest(accepted_types) from hookgate.streaks where handler = $1 order by 1";
+    sql!(query, handler).values(conn).await
+}
+
+/// Removes these from the handler's accepted types, until an event of such a type succeeds again.
+pub async fn forget_types(
+    conn: &mut PgConnection,
+    handler: &str,
+    types: &[String],
+) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.streaks set accepted_types = array(select unnest(accepted_types) except select unnest($2::text[]))
+          where handler = $1";
+    sql!(query, handler, types).run(conn).await
+}
+
 /// A forward's answers that counted as successes against a sign in their body.
 #[derive(Debug, FromRow)]
 pub struct SuspiciousSuccesses {
