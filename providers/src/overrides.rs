@@ -19,7 +19,7 @@ pub enum OneOrMore {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Overrides {
-    /// Where to find the delivery id.
+    /// Where to find the delivery id. With an empty list, events have none.
     pub delivery_id: Option<OneOrMore>,
     /// Where to find the event type.
     pub event_type: Option<OneOrMore>,
@@ -84,7 +84,7 @@ impl Field {
         let texts = match setting {
             None => return Ok(None),
             Some(OneOrMore::One(text)) => std::slice::from_ref(text),
-            Some(OneOrMore::More(texts)) if texts.is_empty() => {
+            Some(OneOrMore::More(texts)) if texts.is_empty() && self != Self::DeliveryId => {
                 return Err(OverrideError::Empty(self.name()));
             }
             Some(OneOrMore::More(texts)) => texts,

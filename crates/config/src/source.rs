@@ -115,8 +115,8 @@ declare! {
         #[option(default = "standard", inherited)]
         pub retention: RetentionClass,
         /// Overrides where the event id for deduplication is read. Request ids, trace headers, attempt counters and
-        /// timestamps are not accepted, because they can change between retries. This option is not allowed for
-        /// `"api"`.
+        /// timestamps are not accepted, because they can change between retries. `[]` turns deduplication off. This
+        /// option is not allowed for `"api"`.
         #[option(example = ["json:/id"])]
         pub delivery_id: Option<Vec<String>> as Locations,
         /// Overrides where the event type is read. For `"api"`, it applies if the URL contains no operation, and
@@ -306,6 +306,12 @@ impl SourceSettings {
     pub(crate) fn has_provider_ids(&self) -> bool {
         hookgate_providers::find(self.provider.name)
             .is_some_and(|usual| usual.delivery_id == self.provider.delivery_id)
+    }
+
+    /// Whether the configuration, and not the provider's rules, says where the event id is.
+    pub fn has_own_delivery_id(&self) -> bool {
+        let is_configured = self.delivery_id.is_some() || self.hmac.is_some();
+        is_configured && !self.provider.delivery_id.is_empty()
     }
 
     pub(super) fn read(

@@ -4,7 +4,7 @@
 -- changes.rs fills in the names in braces. `xmin` changes whenever a row is updated. For tables that an idle gateway
 -- updates too, the relevant columns are listed instead.
 with recent_deliveries as materialized (
-    select id, source, event_type, events, conflict_with, filtered
+    select id, source, event_type, events, conflict_with, filtered, no_dedup
       from hookgate.deliveries order by id desc limit {max_examined_rows}
 ), job_summary as materialized (
     select exists (select from hookgate.jobs) as has_jobs, (select max(died_at) from hookgate.dead) as last_died_at
@@ -64,6 +64,7 @@ select has_jobs, last_died_at is not null as has_dead_jobs, {queue_version} as q
         -- Requests
         (select delivery from hookgate.conflicts order by delivery desc limit 1),
         (select count(*) from recent_deliveries where conflict_with is not null),
+        (select least(count(*), 20) from recent_deliveries where no_dedup),
         -- The newest delivery without an event type, if a handler of its source selects by type
         (select id from recent_deliveries d
           where event_type is null and events = 1

@@ -171,7 +171,7 @@ fn invalid_custom_hmac_is_rejected_with_the_option_name() {
         json!({"header": "x-sig", "delivery_id": "x-id"}),
         "header:NAME",
     );
-    refused(json!({"header": "x-sig", "delivery_id": []}), "empty list");
+    refused(json!({"header": "x-sig", "event_type": []}), "empty list");
     for id in [
         "header:X-Request-Id",
         "header:traceparent",

@@ -87,8 +87,10 @@ header = \"x-signature\"
 #prefix = \"sha256=\"              # the text before the signature
 #signs = [\"timestamp\", \".\", \"body\"]
 #timestamp = \"header:x-timestamp\"
-# The event id, which must stay the same across retries. Without it, events are not deduplicated.
+# A guess: where the event's id is. It must stay the same across retries. `hookgate status` fails if no event has
+# this field. If the sender has no ids, remove the line, and events are not deduplicated.
 delivery_id = \"json:/id\"
+# A guess: where the event's type is.
 event_type = \"json:/type\"
 #ordering_key = \"json:/data/id\"
 ";

@@ -83,7 +83,7 @@ const GUIDES: &[Guide] = &[
     },
     Guide {
         name: "hmac",
-        paste: "the sender's webhook settings; then describe in [source.NAME.hmac] how it signs",
+        paste: "the sender's webhook settings; then describe in [source.NAME.hmac] how it signs, and check the guesses for `delivery_id` and `event_type`",
         events: "the events that your handlers need",
         secret: SecretOrigin::Ours(Form::Hex),
     },

@@ -7,6 +7,7 @@ mod messages;
 pub(crate) mod missed;
 mod own_ids;
 mod unacknowledged;
+mod unmatched_ids;
 mod vectors;
 mod whole_request;
 

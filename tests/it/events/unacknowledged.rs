@@ -16,9 +16,9 @@ use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::work::{execute, number};
 
-/// Qonto waits only one second for a response. The field `none` does not exist, so events have no id.
+/// Qonto waits only one second for a response. Its events' ids are ignored here.
 fn config(app: &Destination) -> String {
-    source("bank", "qonto", "delivery_id = 'json:/none'") + &forward("bank", app)
+    source("bank", "qonto", "delivery_id = []") + &forward("bank", app)
 }
 
 fn event(event_type: &str) -> Signed {

@@ -409,6 +409,13 @@ declare! {
                   wrote them.")
         .advice("Run `hookgate archive adopt`. Until then, restores and erasures miss these objects");
 
+    DELIVERY_ID_UNMATCHED = FindingKind::warning("delivery_id.unmatched", AtRisk)
+        .meaning("A source's own `delivery_id` matches none of its deliveries of the last week (at least five), so they \
+                  are not deduplicated. The newest 2,000 deliveries of all sources are checked.")
+        .advice("Find the event's id with `hookgate deliveries show {delivery}`, and correct the source's `delivery_id`. \
+                 If the sender has no ids, remove the option")
+        .link("deliveries/{delivery}");
+
     CHECK_FAILED = FindingKind::error("check.failing", AtRisk)
         .explained_by(&[Storage])
         .subject("database")

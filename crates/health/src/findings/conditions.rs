@@ -14,6 +14,7 @@ use hookgate_store::sql::requests::deliveries::{self, Stored};
 use hookgate_store::sql::search::filtered::{self, Recent};
 use serde_json::json;
 use sqlx::PgConnection;
+use uuid::Uuid;
 
 use super::Finding;
 
@@ -24,7 +25,7 @@ const SAMPLE_SIZE: usize = 10;
 /// The most deliveries that are read for all handlers together.
 const MAX_DELIVERIES_READ: usize = 400;
 /// The largest body that is read, as it is unpacked.
-const MAX_BODY_BYTES: usize = 1 << 20;
+pub(super) const MAX_BODY_BYTES: usize = 1 << 20;
 
 pub(super) async fn unmatched(
     conn: &mut PgConnection,
@@ -114,7 +115,7 @@ async fn examine(
             return Ok(None);
         };
         *budget = fewer;
-        let Some(stored) = load_if_small(conn, keys, delivery).await? else {
+        let Some(stored) = load_if_small(conn, keys, delivery.id).await? else {
             continue;
         };
 
@@ -161,12 +162,12 @@ async fn examine(
 }
 
 /// The request, unless it is too large, or is sealed with a key that this process lacks.
-async fn load_if_small(
+pub(super) async fn load_if_small(
     conn: &mut PgConnection,
     keys: &DataKeys,
-    delivery: &Recent,
+    delivery: Uuid,
 ) -> sqlx::Result<Option<Stored>> {
-    let stored = match deliveries::load(conn, keys, delivery.id, None).await {
+    let stored = match deliveries::load(conn, keys, delivery, None).await {
         Err(error @ (sqlx::Error::Database(_) | sqlx::Error::Io(_))) => return Err(error),
         loaded => loaded.ok().flatten(),
     };

@@ -8,6 +8,7 @@ mod backfills;
 mod conditions;
 mod continuity;
 mod database;
+mod delivery_ids;
 mod endpoints;
 mod failed_event;
 mod failing_handlers;
@@ -122,6 +123,9 @@ async fn run_checks(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Res
     check!("conflicts", sources::conflicts);
     check!("parked deliveries", sources::parked);
     check!("event types", sources::untyped);
+    if !receiving.sources_with_own_delivery_id().is_empty() {
+        check!("event ids", delivery_ids::unmatched, receiving);
+    }
     check!("silent sources", sources::silent, receiving);
     check!("max_silence", sources::silent_too_long, receiving);
     check!("repair", repair::repair);

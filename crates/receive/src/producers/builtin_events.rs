@@ -1,5 +1,6 @@
 //! Records events of the gateway itself, as deliveries of the source `hookgate`. No request can reach this source.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use base64::Engine;
@@ -42,6 +43,20 @@ impl Receiving {
             .map(|source| heard(&source.config, source.secrets.current().usage_ids()));
         sources
             .chain(templates.iter().map(|template| heard(template, &[])))
+            .collect()
+    }
+
+    /// The sources and templates of this process's file that set `delivery_id`, each with its provider's rules.
+    pub fn sources_with_own_delivery_id(&self) -> BTreeMap<String, Provider> {
+        let Some(ingest) = self.ingest.upgrade() else {
+            return BTreeMap::new();
+        };
+        let (sources, templates) = (ingest.sources.all(), ingest.sources.templates());
+        let configs = sources.iter().map(|source| &source.config);
+        configs
+            .chain(templates.iter())
+            .filter(|config| config.has_own_delivery_id)
+            .map(|config| (config.label.to_string(), config.provider))
             .collect()
     }
 

@@ -48,6 +48,7 @@ pub(crate) struct SourceConfig {
     pub(crate) replay_guard: Guard,
     /// Whether events without an id are deduplicated by their content, as `dedup_ignore` asks.
     pub(crate) deduplicates_by_content: bool,
+    pub(crate) has_own_delivery_id: bool,
     /// When the last authentic event came, in Unix milliseconds; 0 if there was none.
     pub(crate) last_event_ms: AtomicI64,
     pub(crate) max_silence: Option<Duration>,
@@ -232,6 +233,7 @@ impl SourceConfig {
             refusal: Acknowledgement::for_provider(&source.provider.refusal),
             replay_guard: replay_guard(source),
             deduplicates_by_content: source.dedup_ignore.is_some(),
+            has_own_delivery_id: source.has_own_delivery_id(),
             last_event_ms: AtomicI64::new(0),
             max_silence: source.max_silence,
             allow_from: source.allow_from.clone(),

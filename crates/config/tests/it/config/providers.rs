@@ -112,7 +112,7 @@ fn invalid_provider_config_is_rejected_with_a_fix() {
             "it counts or names attempts",
         ),
         (stripe("delivery_id = \"json:/timestamp\""), "it is a time"),
-        (stripe("delivery_id = []"), "`delivery_id` is an empty list"),
+        (stripe("event_type = []"), "`event_type` is an empty list"),
         (
             stripe("delivery_id = 3"),
             "hookgate.toml:5: expected a string or a list of strings",
