@@ -46,7 +46,7 @@ impl Outcome {
                 Self::Failed { retry_after: None }
             }
             job::Outcome::Failed { retry_after } => Self::Failed { retry_after },
-            job::Outcome::Permanent => Self::Permanent,
+            job::Outcome::Permanent | job::Outcome::Expired => Self::Permanent,
             job::Outcome::Timeout => Self::Timeout,
             job::Outcome::Panic => Self::Panic,
             job::Outcome::Snoozed { wait } => Self::Snoozed { wait },

@@ -28,6 +28,7 @@ use hookgate_store::sql::{JobKey, Token};
 use sqlx::PgConnection;
 
 use crate::active_handler::ActiveHandler;
+use crate::attempt::expired::fail_if_expired;
 use crate::attempt::fetch::pulled::PulledObjects;
 use crate::attempt::unchanged::skip_if_unchanged;
 use crate::attempt::{Attempt, AttemptResult};
@@ -290,6 +291,14 @@ impl Worker {
             let event = match (event::for_handler(payload, job, handler), &mut objects) {
                 (Ok(event), Some(objects)) => Box::pin(objects.add_to(job, event)).await,
                 (event, _) => event,
+            };
+            let event = match event {
+                Ok(event) => {
+                    let checked = fail_if_expired(self, job, handler, &event).await;
+                    has_withheld |= checked.is_err();
+                    checked.map(|()| event)
+                }
+                event => event,
             };
             let event = match event {
                 Ok(event) if !handler.when_changed.is_empty() => {

@@ -239,6 +239,10 @@ impl Run for Forwarder {
         self.composer.is_per_event() || self.settings.hold_when.is_some()
     }
 
+    fn only_stores_events(&self) -> bool {
+        !self.settings.is_http() && self.settings.to.scheme() != "command"
+    }
+
     fn time_for_script(&self) -> Duration {
         // One grace period is for the script. The other leaves the attempt time to say why it sent nothing.
         if self.script.is_some() {

@@ -58,6 +58,8 @@ pub enum Outcome {
     Unprepared,
     /// The handler returned a permanent error, so the job is not retried.
     Permanent,
+    /// The job is for an interaction that can no longer be answered, so the handler was not called.
+    Expired,
     /// The handler did not finish within its timeout.
     Timeout,
     /// The handler panicked.
@@ -93,7 +95,7 @@ impl Outcome {
             Self::Skipped => "skipped",
             Self::Unhandled => "unhandled",
             Self::Failed { .. } | Self::Unprepared | Self::NoLongerHandled => "failed",
-            Self::Permanent | Self::Escaped => "permanent",
+            Self::Permanent | Self::Expired | Self::Escaped => "permanent",
             Self::Timeout => "timeout",
             Self::Panic => "panic",
             Self::Snoozed { .. } | Self::Deferred { .. } => "snoozed",
@@ -127,7 +129,7 @@ pub enum DeadReason {
     Exhausted,
     /// The next retry would have been later than `give_up_after`, which was `after`, allows.
     GivenUp { after: Duration },
-    /// The handler returned a permanent error, so the job was not retried.
+    /// The handler returned a permanent error or the job's interaction had expired, so the job was not retried.
     Permanent,
     /// Workers crashed or stopped too often while running the job. Each of those runs may have had its effect.
     Poison,
@@ -223,7 +225,7 @@ pub enum Transition {
 pub fn decide(outcome: &Outcome, history: History, policy: &Policy, jitter: f64) -> Transition {
     match outcome {
         Outcome::Ok | Outcome::Skipped | Outcome::Unhandled => Transition::Done,
-        Outcome::Permanent => Transition::Dead(DeadReason::Permanent),
+        Outcome::Permanent | Outcome::Expired => Transition::Dead(DeadReason::Permanent),
         Outcome::Escaped => Transition::Dead(DeadReason::TransactionEscaped),
         Outcome::Held { tried, .. } => Transition::Hold {
             expires_in: policy.hold_for,

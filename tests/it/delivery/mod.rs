@@ -4,6 +4,7 @@ mod batch_handlers;
 mod batches;
 mod deliver;
 mod effects;
+mod expired_interactions;
 mod fetch;
 mod handler;
 mod limits;

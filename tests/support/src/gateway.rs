@@ -22,6 +22,8 @@ pub const GITHUB_SECRET: &str = "It's a Secret to Everybody";
 pub const STRIPE_SECRET: &str = "whsec_test_secret_of_stripe";
 pub const STANDARD_SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
+pub const SLACK_SECRET: &str = "8f742231b10e8888abcd99yyyzzz85a5";
+
 /// A short `worker.lease`, for tests that need workers to be declared dead quickly.
 pub const SHORT_LEASE: Duration = Duration::from_secs(2);
 
@@ -232,6 +234,31 @@ impl Signed {
     /// SHA-256 of the body.
     pub fn sha256(&self) -> Vec<u8> {
         Sha256::digest(&self.body).to_vec()
+    }
+
+    /// A slash command for the source `slack`.
+    pub fn slack_command(trigger_id: &str) -> Self {
+        let body = format!("team_id=T1&channel_id=C1&command=%2Fdeploy&trigger_id={trigger_id}");
+        Self::slack("application/x-www-form-urlencoded", body)
+    }
+
+    /// An event of Slack's Events API, in the same channel as [`Self::slack_command`].
+    pub fn slack_message(id: &str) -> Self {
+        let event = serde_json::json!({"type": "message", "channel": "C1", "ts": id});
+        let body = serde_json::json!({"type": "event_callback", "team_id": "T1", "event_id": id, "event": event});
+        Self::slack("application/json", body.to_string())
+    }
+
+    fn slack(content_type: &str, body: String) -> Self {
+        Self::new(
+            "slack",
+            "slack",
+            SLACK_SECRET,
+            Headers::new(),
+            "",
+            body.into(),
+        )
+        .with("content-type", content_type)
     }
 
     /// Builds a request for `source` and signs it with `secret` in the format of `provider`.

@@ -93,6 +93,8 @@ impl Attempt<'_> {
     fn lane_transition(&self, result: &AttemptResult, transition: Transition) -> LaneTransition {
         let claim = self.claim;
         match claim.target {
+            // The handler has not failed, so the lane does not halt.
+            ClaimTarget::Lane(_) if result.outcome == Outcome::Expired => LaneTransition::Continues,
             ClaimTarget::Lane(_) => {
                 let is_latest = claim.sequence == Sequence::Newest;
                 let on_failure = claim.active.handler.policy.on_failure;

@@ -12,6 +12,7 @@ mod cause;
 mod commit_alone;
 mod decide;
 pub(crate) mod event;
+pub(crate) mod expired;
 mod fast_commit;
 pub mod fetch;
 mod interrupt;

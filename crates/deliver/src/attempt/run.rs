@@ -25,6 +25,7 @@ use tracing::Instrument;
 
 use super::Attempt;
 use super::admit::Admitted;
+use super::expired::fail_if_expired;
 use super::span::AttemptSpan;
 use super::store_result::NotStored;
 use super::unchanged::skip_if_unchanged;
@@ -194,6 +195,7 @@ impl<'a> Attempt<'a> {
             event::for_handler(payload, self.job, &active.handler)
         };
         let mut delivery = delivery?;
+        fail_if_expired(self.worker, self.job, &active.handler, &delivery).await?;
         if active.handler.fetches() {
             delivery = Box::pin(self.fetch_object(delivery)).await?;
         }

@@ -74,6 +74,11 @@ pub trait Run: Send + Sync {
         true
     }
 
+    /// Whether the handler only puts events into a queue or a table, where a late one carries out nothing.
+    fn only_stores_events(&self) -> bool {
+        false
+    }
+
     /// How much longer still the future may wait for a script's verdict. Such a handler keeps its deadline itself in all
     /// else.
     fn time_for_script(&self) -> std::time::Duration {

@@ -36,6 +36,10 @@ impl Arrival {
 
     /// Notes that the request comes from the quarantine.
     pub(crate) fn mark_released(&mut self) {
+        // Only an operator releases an interaction, so its jobs run however old it is.
+        if self.is_interaction() {
+            self.sender.get_or_insert_default().released = true;
+        }
         self.is_late = true;
         self.place = Some(Place {
             received_at: self.received_at,

@@ -18,13 +18,18 @@ impl Arrival {
             && events.all(|event| !event.no_dedup && !event.has_own_id)
     }
 
+    /// Whether the request is a slash command, click or form submission.
+    pub(crate) fn is_interaction(&self) -> bool {
+        is_interaction(self.provider.name, &self.body)
+    }
+
     /// Whether the provider shows the error to the person who caused the request.
     pub(crate) fn is_user_waiting(&self) -> bool {
         match self.provider.name {
             "teams-outgoing" => true,
             // Auth hooks have an id, and database webhooks have none.
             "supabase" => self.events.iter().any(|event| event.readable_id.is_some()),
-            provider => is_interaction(provider, &self.body),
+            _ => self.is_interaction(),
         }
     }
 }

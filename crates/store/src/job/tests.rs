@@ -24,6 +24,7 @@ fn each_outcome_has_its_transition() {
             Transition::Retry { wait: secs(5) },
         ),
         (Outcome::Permanent, Transition::Dead(DeadReason::Permanent)),
+        (Outcome::Expired, Transition::Dead(DeadReason::Permanent)),
         (
             Outcome::Escaped,
             Transition::Dead(DeadReason::TransactionEscaped),

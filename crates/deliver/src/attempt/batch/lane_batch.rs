@@ -26,6 +26,7 @@ use super::{CallResult, StoreAction};
 use crate::attempt::Attempt;
 use crate::attempt::admit::{SLOT_WAIT, may_start, next_in_turn, requeue};
 use crate::attempt::event;
+use crate::attempt::expired::fail_if_expired;
 use crate::attempt::payload::{MAX_SMALL_PAYLOAD_BYTES, Reserved, preserve_downstream_key};
 use crate::claim::own_claims::InUse;
 use crate::claim::unclaim::UnclaimReason;
@@ -200,6 +201,12 @@ impl<'w> Attempt<'w> {
                 started_at,
             };
             let mut delivery = event::delivery(stored, &job, handler);
+            if fail_if_expired(worker, &job, handler, &delivery)
+                .await
+                .is_err()
+            {
+                break;
+            }
             if handler.fetches() {
                 match Box::pin(attempt.fetch_object(delivery)).await {
                     Ok(with_object) => delivery = with_object,

@@ -12,6 +12,7 @@ pub mod jobs;
 pub mod lane_batches;
 pub mod lanes;
 pub mod last_values;
+pub mod late_jobs;
 pub mod outages;
 pub mod pause_ends;
 pub mod pauses;

@@ -69,6 +69,9 @@ pub struct Sender {
     /// Whether repair fetched the event from its provider's API.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub fetched: bool,
+    /// Whether an operator released this interaction from the quarantine. `store/sql/queue/late_jobs.rs` reads it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub released: bool,
     /// Whether an operator made the request up.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub test: bool,
