@@ -56,10 +56,10 @@ declare! {
         .link("refused?source={about}");
 
     REFUSALS_VERIFIED = FindingKind::error("refusals.verified", Rejected)
-        .meaning("A corrected secret verifies quarantined webhooks that are more than three days old. They are not \
-                  released automatically, because you may have done their work in another way.")
-        .advice("Review them with `hookgate refusals list --source {about}`, then run `hookgate refusals release \
-                 --source {about}`")
+        .meaning("Quarantined requests are authentic, but were [not released \
+                  automatically](../operate/troubleshooting.md#after-a-wrong-secret). The finding says why.")
+        .advice("Release them with `hookgate refusals release --source {about} --reason REASON`, or run `hookgate \
+                 refusals dismiss --source {about}`")
         .link("refused?source={about}");
 
     REFUSALS_BURST = FindingKind::error("refusals.burst", Rejected)

@@ -9,10 +9,10 @@
 with rejected as materialized (
     -- A handshake that is kept for the operator to read is no rejection, and neither is a visit of a browser or a scanner.
     -- Requests that have proved to be authentic have findings of their own.
-    select source, received_at, reason, sender = 'provider' as is_signed, true as is_kept,
-           reason <> 'secret_corrected' as may_last
+    select source, received_at, reason, sender = 'provider' as is_signed, true as is_kept, true as may_last
       from hookgate.refusals
-     where reason not in ('handshake_kept', 'wrong_path') and sender <> 'visitor'
+     where reason not in ('handshake_kept', 'wrong_path', 'secret_corrected', 'command', 'interaction', 'duplicate')
+       and sender <> 'visitor'
     union all
     select s.id, u.received_at, u.reason, true, false, not u.is_fault_of_gateway
       from unnest($1::text[], $2::timestamptz[], $3::text[], $4::boolean[])

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hookgate_base::counted;
+use hookgate_base::late_work::Reason;
 use hookgate_config::findings::kinds;
 use hookgate_config::{is_endpoint, show_duration};
 use hookgate_receive::rejected::release::Receiving;
@@ -116,16 +117,16 @@ pub(super) fn combine_rejections(mut finding: Finding, group: &[Finding]) -> Fin
 pub(super) async fn authentic_refusals(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |AuthenticRequests {
                        source,
+                       reason,
                        requests,
                        wrong_path,
                    }| {
-        let webhooks = counted(requests, "webhook for source", "webhooks for source");
-        let Some(path) = wrong_path else {
-            let summary =
-                format!("{webhooks} {source} got rejected before its secret was corrected");
-            return Finding::new(&kinds::REFUSALS_VERIFIED, &source, summary).count(requests);
-        };
+        if reason != refusals::WRONG_PATH {
+            return awaiting_operator(&source, &reason, requests);
+        }
 
+        let path = wrong_path.unwrap_or_default();
+        let webhooks = counted(requests, "webhook for source", "webhooks for source");
         let summary = format!(
             "{webhooks} {source} went to a wrong path and got rejected (most recently {path})"
         );
@@ -142,6 +143,33 @@ pub(super) async fn authentic_refusals(conn: &mut PgConnection) -> sqlx::Result<
     };
     let found = refusals::authentic(conn).await?;
     Ok(found.into_iter().map(finding).collect())
+}
+
+/// Describes the verified requests that did not run by themselves, and names the command that usually suits them.
+fn awaiting_operator(source: &str, reason: &str, requests: i64) -> Finding {
+    let why = match reason {
+        refusals::COMMAND => Reason::Command.explanation(),
+        refusals::INTERACTION => Reason::Interaction.explanation(),
+        refusals::DUPLICATE => "it has no id, and an identical request was accepted",
+        _ => Reason::TooOld.explanation(),
+    };
+    let dismiss = format!("hookgate refusals dismiss --source {source}");
+    let advice = match reason {
+        refusals::SECRET_CORRECTED => format!(
+            "Review them, then run `hookgate refusals release --source {source} --reason {reason}`"
+        ),
+        refusals::DUPLICATE => format!(
+            "If they are the sender's retries, run `{dismiss}`. If they are separate events, release them with \
+             `--reason {reason}` instead"
+        ),
+        _ => format!("Run `{dismiss}`. If one should still run, release it by its id first"),
+    };
+
+    let counted = counted(requests, "request for source", "requests for source");
+    let summary = format!("{counted} {source} stayed in quarantine (reason: {why})");
+    Finding::new(&kinds::REFUSALS_VERIFIED, source, summary)
+        .advice(advice)
+        .count(requests)
 }
 
 /// A conflict alone needs no attention, because it may have run. If it has not, [`parked`] finds it.

@@ -10,7 +10,7 @@ use hookgate_api::{
 use hookgate_base::headers;
 use hookgate_config::explain::RequestOutcome;
 use hookgate_providers::Request;
-use hookgate_receive::rejected::release;
+use hookgate_receive::rejected::release::{self, KnownDuplicates};
 use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::config::registry;
@@ -349,8 +349,13 @@ async fn release(
         data_keys,
         ..
     } = &**operator;
-    let results =
-        release::release(receiving, pool, data_keys, &ids, (&caller.name, &selection)).await?;
+    let duplicates = if filter.ids.is_some() || filter.reason.as_deref() == Some(store::DUPLICATE) {
+        KnownDuplicates::Run
+    } else {
+        KnownDuplicates::Keep
+    };
+    let actor = (&*caller.name, &selection);
+    let results = release::release(receiving, pool, data_keys, &ids, duplicates, actor).await?;
     let last = results.last().map(|(id, _)| *id);
     let next = last
         .filter(|last| more || ids.last() != Some(last))

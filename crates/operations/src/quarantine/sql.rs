@@ -2,6 +2,7 @@
 
 use chrono::{DateTime, Utc};
 use hookgate_store::sql::ordering::ordering_keys;
+use hookgate_store::sql::requests::refusals::AWAITING_OPERATOR;
 use hookgate_store::sql::{Statement, sql};
 use hookgate_store::tenant::KEY_PREFIX;
 use sqlx::{AssertSqlSafe, PgConnection};
@@ -102,17 +103,23 @@ pub(super) async fn ids_for_tenant(
 }
 
 /// Dismisses the requests that a source, or a template's endpoints, have rejected so far. Returns how many of those in
-/// the quarantine were not dismissed before.
+/// the quarantine were not dismissed before. Those that awaited an operator get the reason `dismissed`, so they expire.
 pub(super) async fn dismiss(conn: &mut PgConnection, source: &str) -> sqlx::Result<i64> {
     let query = "\
          with dismissed as (
              update hookgate.sources set refusals_dismissed_at = now() where name = $1 returning id
+         ), requests as (
+             select r.id, r.reason = any($2) as awaits_operator,
+                    r.received_at > greatest(s.refusals_dismissed_at, t.refusals_dismissed_at, '-infinity') as is_new
+               from hookgate.refusals r
+               join hookgate.sources s on s.id = r.source
+               left join hookgate.sources t on t.id = s.template
+              where (select id from dismissed) in (s.id, t.id)
+         ), decided as (
+             update hookgate.refusals set reason = 'dismissed' where id in (select id from requests where awaits_operator)
          )
-         select count(*)
-           from hookgate.refusals r
-           join hookgate.sources s on s.id = r.source
-           left join hookgate.sources t on t.id = s.template
-          where (select id from dismissed) in (s.id, t.id)
-            and r.received_at > greatest(s.refusals_dismissed_at, t.refusals_dismissed_at, '-infinity')";
-    sql!(query, source).value(conn).await
+         select count(*) from requests where is_new or awaits_operator";
+    sql!(query, source, AWAITING_OPERATOR.as_slice())
+        .value(conn)
+        .await
 }

@@ -53,6 +53,7 @@ use hookgate_store::sql::requests::request_events::RequestEvents;
 use hookgate_store::sql::storable;
 pub(crate) use late::flag_uncertain_order;
 pub(crate) use repaired::find_missed;
+pub(crate) use without_id::key_without_id;
 
 /// The estimated size of the rows for one event, apart from the request itself.
 const EVENT_ROW_BYTES: usize = 256;
@@ -277,6 +278,13 @@ impl Arrival {
     /// The number of events in the request.
     pub fn events(&self) -> usize {
         self.events.len()
+    }
+
+    /// The receipt key and the fingerprint of each event.
+    pub(crate) fn keys_and_fingerprints(&self) -> impl Iterator<Item = ([u8; 16], [u8; 16])> {
+        self.events
+            .iter()
+            .map(|event| (event.key, event.fingerprint))
     }
 
     /// The receipt keys of the events whose id comes from the source's option `delivery_id`, and so may name an object.

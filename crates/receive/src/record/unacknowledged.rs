@@ -5,6 +5,8 @@
 //! receipt keys on to one identical request: that one is a duplicate if the first was stored, and new otherwise. Handlers
 //! still run once for every acknowledged request.
 //!
+//! A request that is released from the quarantine was not acknowledged either, so its retry may still come.
+//!
 //! The list is in memory, because the database is failing when it is written.
 
 use std::collections::BTreeMap;
@@ -19,6 +21,8 @@ use crate::arrival::Arrival;
 /// How long a retry is expected. It is short, because the retry may have gone to another gateway. The next identical
 /// event would then be taken for it.
 const EXPIRY: Duration = Duration::from_secs(3_600);
+/// A secret may have been wrong for long, so the sender's retries may be hours apart by the time of a release.
+const EXPIRY_OF_RELEASED: Duration = Duration::from_secs(86_400);
 const PURGE_INTERVAL: Duration = Duration::from_secs(60);
 /// A full list keeps its oldest requests. Those from the start of an outage are the ones that may have been stored.
 const MAX_REQUESTS: usize = 50_000;
@@ -32,9 +36,9 @@ pub(crate) struct Unacknowledged(Mutex<Requests>);
 
 impl Unacknowledged {
     /// Gives `arrival` the receipt keys of an identical unacknowledged request, if there is one. Returns `None` if all
-    /// of its events have an id.
+    /// of its events have an id, or if its provider never retries.
     pub(crate) fn track(&self, arrival: &mut Arrival) -> Option<Box<OpenRequest<'_>>> {
-        let content = arrival.content_if_unidentified()?;
+        let content = arrival.retry_content()?;
         let earlier = locked(&self.0).take(content, Instant::now());
         if let Some(delivery) = earlier {
             arrival.use_keys_of(delivery);
@@ -46,6 +50,17 @@ impl Unacknowledged {
             is_acknowledged: false,
         }))
     }
+
+    /// Takes the next request with this content for the retry of a released one.
+    pub(crate) fn expect_retry_of_released(&self, content: Content) {
+        locked(&self.0).add(content, released_id(content), Instant::now());
+    }
+}
+
+/// The id from which a released request's receipt keys are derived, in place of its delivery id. Identical requests have
+/// the same, so only one of them is recorded, whichever gateway releases them.
+pub(crate) fn released_id(content: Content) -> Uuid {
+    Uuid::from_bytes(content)
 }
 
 /// A request whose sender is waiting. Dropping it adds it to the list, which also covers a request that is cancelled.
@@ -58,6 +73,10 @@ pub(crate) struct OpenRequest<'a> {
 }
 
 impl OpenRequest<'_> {
+    pub(crate) fn is_retry_of_released(&self) -> bool {
+        self.first_delivery == released_id(self.content)
+    }
+
     pub(crate) fn acknowledge(&mut self) {
         self.is_acknowledged = true;
     }
@@ -84,7 +103,12 @@ impl Requests {
             self.next_purge = Some(now + PURGE_INTERVAL);
         }
         if self.expires_at.len() < MAX_REQUESTS {
-            self.expires_at.insert((content, delivery), now + EXPIRY);
+            let expiry = if delivery == released_id(content) {
+                EXPIRY_OF_RELEASED
+            } else {
+                EXPIRY
+            };
+            self.expires_at.insert((content, delivery), now + expiry);
         }
     }
 

@@ -4,23 +4,26 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chrono::{TimeDelta, Utc};
+use chrono::Utc;
+use hookgate_base::late_work::{self, Cause, Decision, EventKind, LateEvent, Reason};
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::{begin, query};
 use hookgate_store::outage;
 use hookgate_store::sql::admin::audit::audit;
-use hookgate_store::sql::requests::refusals::{self as store, SECRET_CORRECTED};
+use hookgate_store::sql::requests::refusals::{
+    self as store, COMMAND, INTERACTION, SECRET_CORRECTED,
+};
 use serde_json::json;
 use sqlx::PgPool;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use super::release::{Receiving, release};
+use super::duplicates::DuplicateFinder;
+use super::release::{KnownDuplicates, Receiving, Released, release};
+use crate::arrival::Arrival;
 use crate::credentials::secrets::SecretSet;
 use crate::sources::Sources;
 
-/// An older webhook waits for an operator, who may have done its work by hand. The time covers a weekend.
-const MAX_AGE: TimeDelta = TimeDelta::days(3);
 /// The pauses between the checks after a change. During a rollout, other gateways still reject webhooks.
 const PAUSES: [Duration; 3] = [
     Duration::from_secs(10),
@@ -93,15 +96,15 @@ impl Checker {
         Ok(())
     }
 
-    /// Returns `None` for a source of commands. Their callers have seen the error, and may have acted on it.
     fn secrets(&self, name: &str) -> Option<Arc<SecretSet>> {
         let source = self.receiving.ingest.upgrade()?.directory.get(name).ok()?;
         let secrets = source.secrets.current();
-        (!source.provider.takes_commands() && !secrets.secrets().is_empty()).then_some(secrets)
+        (!secrets.secrets().is_empty()).then_some(secrets)
     }
 
     async fn check(&self, source: &str, ids: &[Uuid]) -> sqlx::Result<()> {
-        let (mut recent, mut old) = (Vec::new(), Vec::new());
+        let (mut to_release, mut to_report) = (Vec::new(), Vec::new());
+        let mut finder = DuplicateFinder::default();
         for &id in ids {
             let loading = query(&self.pool, async |conn| {
                 store::load(conn, &self.keys, id).await
@@ -109,18 +112,25 @@ impl Checker {
             let Some(refusal) = loading.await? else {
                 continue;
             };
-            if !self.receiving.is_webhook(&refusal).await? {
+            let Some(arrival) = self.receiving.arrival(refusal).await? else {
                 continue;
-            }
+            };
+            let is_duplicate = query(&self.pool, async |conn| {
+                finder.is_duplicate(conn, &self.keys, &arrival).await
+            })
+            .await?;
 
-            if Utc::now() - refusal.received_at < MAX_AGE {
-                recent.push(id);
-            } else {
-                old.push((id, SECRET_CORRECTED));
+            match late_work::decide(&late_event(&arrival, is_duplicate)) {
+                // Releasing a duplicate only records it as one.
+                Decision::Run | Decision::Skip(_) => to_release.push(id),
+                Decision::Ask(Reason::Command) => to_report.push((id, COMMAND)),
+                Decision::Ask(Reason::Interaction) => to_report.push((id, INTERACTION)),
+                Decision::Ask(_) => to_report.push((id, SECRET_CORRECTED)),
             }
         }
 
-        let mut remaining = recent.as_slice();
+        let mut released = 0;
+        let mut remaining = to_release.as_slice();
         while !remaining.is_empty() {
             let selection = json!({ "source": source });
             let results = release(
@@ -128,29 +138,51 @@ impl Checker {
                 &self.pool,
                 &self.keys,
                 remaining,
+                KnownDuplicates::Keep,
                 (ACTOR, &selection),
             )
             .await?;
+
+            released += results
+                .iter()
+                .filter(|(_, result)| matches!(result, Released::Recorded(_)))
+                .count();
 
             // Without a result, another gateway has released them all.
             let last = results.last().map_or(Uuid::max(), |(id, _)| *id);
             remaining = &remaining[remaining.partition_point(|id| *id <= last)..];
         }
-        if !recent.is_empty() {
+        if released > 0 {
             tracing::info!(
                 source,
-                webhooks = recent.len(),
+                webhooks = released,
                 "refusals.released: the source's secrets verify them now"
             );
         }
 
-        if !old.is_empty() {
+        if !to_report.is_empty() {
             let mut tx = begin(&self.pool).await?;
-            store::refuse_again(&mut tx, &old).await?;
-            let detail = json!({ "source": source, "requests": old.len() });
+            store::refuse_again(&mut tx, &to_report).await?;
+            let detail = json!({ "source": source, "requests": to_report.len() });
             audit(&mut tx, ACTOR, "refusals.verify", "refusals", &detail).await?;
             tx.commit().await?;
         }
         Ok(())
+    }
+}
+
+fn late_event(arrival: &Arrival, is_duplicate: bool) -> LateEvent {
+    let kind = if arrival.is_command() {
+        EventKind::Command
+    } else if arrival.is_interaction() {
+        EventKind::Interaction
+    } else {
+        EventKind::Webhook
+    };
+    let age = (Utc::now() - arrival.received_at).to_std();
+    LateEvent {
+        kind,
+        is_duplicate,
+        ..LateEvent::new(Cause::CorrectedSecret, age.unwrap_or_default())
     }
 }

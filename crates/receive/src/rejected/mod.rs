@@ -1,6 +1,7 @@
 //! Lets operators see rejected requests, and recover the ones that should have been accepted.
 
 pub mod corrected_secrets;
+mod duplicates;
 pub mod erased_requests;
 pub mod log;
 pub mod misdirected;

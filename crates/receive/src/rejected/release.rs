@@ -13,17 +13,19 @@ use hookgate_providers::Request;
 use hookgate_store::database::{begin, partition_creation, query, single};
 use hookgate_store::registry;
 use hookgate_store::sql::admin::audit;
-use hookgate_store::sql::requests::refusals::{self as store, StoredRefusal};
+use hookgate_store::sql::requests::refusals::{self as store, DUPLICATE, StoredRefusal};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::duplicates::DuplicateFinder;
 use crate::arrival::{Arrival, RawRequest, Verification};
 use crate::intake::Logs;
 use crate::observe::request_spans::Spans;
 use crate::record::recorder::{NotDurable, Recorded};
+use crate::record::unacknowledged::released_id;
 use crate::request::verify::Authentic;
 use crate::response::Status;
 use crate::sources::directory::LookupError;
@@ -63,6 +65,14 @@ pub enum Released {
     Handshake,
     /// The request is still refused, for this reason.
     Refused(&'static str),
+}
+
+/// What a release does with the requests that already have the reason [`DUPLICATE`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KnownDuplicates {
+    Keep,
+    /// An operator has named them, so they are separate events.
+    Run,
 }
 
 impl Receiving {
@@ -122,141 +132,188 @@ impl Receiving {
         explaining.await.ok()
     }
 
-    /// Whether the current secrets verify a refused request as an event.
-    pub(super) async fn is_webhook(&self, refusal: &StoredRefusal) -> sqlx::Result<bool> {
+    /// Returns the arrival that a release would record, if the current secrets verify the request as an event.
+    pub(super) async fn arrival(&self, refusal: StoredRefusal) -> sqlx::Result<Option<Arrival>> {
         let ingest = self.ingest.upgrade().ok_or(sqlx::Error::PoolClosed)?;
-        let Ok(source) = verifier(&ingest, refusal).await? else {
-            return Ok(false);
-        };
-
-        let request = Request {
-            method: &refusal.method,
-            url: &url(&ingest, &source, refusal).await,
-            headers: &headers::decode(&refusal.headers),
-            body: &refusal.body,
-        };
-        let verdict = ingest
-            .verify_with_secrets(&source, &request, refusal.received_at, Instant::now())
-            .await;
-        Ok(matches!(verdict, Ok(Authentic::Delivery { .. })))
+        let mut arrival = verify(&ingest, refusal).await?.ok();
+        if let Some(arrival) = &mut arrival {
+            use_keys_of_identical_requests(arrival);
+        }
+        Ok(arrival)
     }
 
-    /// Verifies a refused request again, with the current secrets and its original arrival time. If the request passes,
-    /// it is recorded. The new delivery reuses the refused request's id, so releasing a request twice records it only
-    /// once.
-    pub async fn release(&self, refusal: StoredRefusal) -> Result<Released, NotDurable> {
+    /// Verifies a refused request again, and records it if it passes. The new delivery reuses the refused request's id,
+    /// so releasing a request twice records it only once.
+    async fn release(
+        &self,
+        refusal: StoredRefusal,
+        known_duplicates: KnownDuplicates,
+        finder: &mut DuplicateFinder,
+        keys: &DataKeys,
+    ) -> Result<Released, NotDurable> {
         let ingest = self.ingest.upgrade().ok_or(NotDurable::Failed)?;
-        let source = refusal.source.clone();
-        let received_at = refusal.received_at;
-        let released = Self::record(&ingest, refusal).await?;
+        let is_known_duplicate = refusal.reason == DUPLICATE;
+        if is_known_duplicate && known_duplicates == KnownDuplicates::Keep {
+            return Ok(Released::Refused(DUPLICATE));
+        }
+
+        let (source, received_at) = (refusal.source.clone(), refusal.received_at);
+        let verified = verify(&ingest, refusal).await;
+        let released = match verified.map_err(|_| NotDurable::Failed)? {
+            Err(not_an_event) => not_an_event,
+            Ok(arrival) if is_known_duplicate => record(&ingest, arrival).await?,
+            Ok(arrival) => record_once(&ingest, arrival, finder, keys).await?,
+        };
         if !matches!(released, Released::Refused(_)) {
             ingest.refusals.mark_released(&source, received_at);
         }
         Ok(released)
     }
+}
 
-    /// Verifies the request and records it if it is accepted now.
-    async fn record(ingest: &Ingest, refusal: StoredRefusal) -> Result<Released, NotDurable> {
-        let source = match verifier(ingest, &refusal)
-            .await
-            .map_err(|_| NotDurable::Failed)?
-        {
-            Ok(source) => source,
-            Err(why) => return Ok(Released::Refused(why)),
-        };
+/// Verifies a refused request with the current secrets and its original arrival time. The inner error is the result of
+/// a request that has nothing to record.
+async fn verify(
+    ingest: &Ingest,
+    refusal: StoredRefusal,
+) -> sqlx::Result<Result<Arrival, Released>> {
+    let source = match verifier(ingest, &refusal).await? {
+        Ok(source) => source,
+        Err(why) => return Ok(Err(Released::Refused(why))),
+    };
 
-        let received = headers::decode(&refusal.headers);
-        let url = url(ingest, &source, &refusal).await;
-        let request = Request {
-            method: &refusal.method,
-            url: &url,
-            headers: &received,
-            body: &refusal.body,
-        };
+    let received = headers::decode(&refusal.headers);
+    let url = url(ingest, &source, &refusal).await;
+    let request = Request {
+        method: &refusal.method,
+        url: &url,
+        headers: &received,
+        body: &refusal.body,
+    };
 
-        let (verified, secret, unpacked) = match ingest
-            .verify_with_secrets(&source, &request, refusal.received_at, Instant::now())
-            .await
-        {
-            Ok(Authentic::Delivery { .. })
-                if hops::hop_count(received.iter()) >= hops::MAX_HOPS =>
-            {
-                return Ok(Released::Refused("circle"));
-            }
-            Ok(Authentic::Delivery {
-                verified,
-                secret,
-                unpacked,
-                ..
-            }) => (verified, secret, unpacked),
-            Ok(Authentic::Handshake(_)) => return Ok(Released::Handshake),
-            Err(why) => return Ok(Released::Refused(why.as_str())),
-        };
-
-        let memory = ingest
-            .limits
-            .reserve_for(&refusal.body)
-            .map_err(|_| NotDurable::Busy)?;
-        let raw = RawRequest::new(
-            &refusal.method,
-            &refusal.target,
-            &received,
-            refusal.body.into(),
-        );
-        let verification = Verification {
-            provider: &source.provider,
-            verified: &verified,
-            secret,
-        };
-
-        let stamp = (refusal.id, refusal.received_at);
-        let mut arrival = Arrival::new(stamp, refusal.source.as_str().into(), raw, verification);
-        arrival.mark_released();
-        let is_command = arrival.is_command();
-        let arrival = if is_command {
-            let map = headers::decode_map(&refusal.headers);
-            let target = refusal.target.replacen(
-                &format!("/in/{}", refusal.source),
-                &format!("/in/{}", source.name),
-                1,
-            );
-            let parse = || {
-                command::parse(
-                    &source,
-                    source.caller(secret),
-                    &target,
-                    (&received, &map),
-                    &arrival.body,
-                )
-            };
-
-            match hookgate_base::unpack::run_blocking_if(unpacked.is_some(), parse) {
-                Ok(command) => arrival.into_command(&command),
-                Err(problem) => return Ok(Released::Refused(command::problem_label(&problem))),
-            }
-        } else {
-            arrival.with_dedup_rules(&source.config)
-        };
-
-        let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
-        // Not through the intake log: the quarantine keeps the request meanwhile, and the log does not store that a
-        // request was released.
-        let recorded = ingest
-            .intake
-            .record_directly(Box::new(arrival), memory)
-            .await;
-        spans.recorded(&recorded);
-        let recorded = recorded?;
-
-        // A command is a request to a source with `provider = "api"`. If it reuses an idempotency key with a different
-        // body, no delivery is stored. Report it as refused, so that it stays in the quarantine.
-        if is_command && recorded.status == Status::Conflict {
-            return Ok(Released::Refused(command::problem_label(
-                &Problem::KeyReused,
-            )));
+    let (verified, secret, unpacked) = match ingest
+        .verify_with_secrets(&source, &request, refusal.received_at, Instant::now())
+        .await
+    {
+        Ok(Authentic::Delivery { .. }) if hops::hop_count(received.iter()) >= hops::MAX_HOPS => {
+            return Ok(Err(Released::Refused("circle")));
         }
-        Ok(Released::Recorded(recorded))
+        Ok(Authentic::Delivery {
+            verified,
+            secret,
+            unpacked,
+            ..
+        }) => (verified, secret, unpacked),
+        Ok(Authentic::Handshake(_)) => return Ok(Err(Released::Handshake)),
+        Err(why) => return Ok(Err(Released::Refused(why.as_str()))),
+    };
+
+    let raw = RawRequest::new(
+        &refusal.method,
+        &refusal.target,
+        &received,
+        refusal.body.into(),
+    );
+    let verification = Verification {
+        provider: &source.provider,
+        verified: &verified,
+        secret,
+    };
+
+    let stamp = (refusal.id, refusal.received_at);
+    let mut arrival = Arrival::new(stamp, refusal.source.as_str().into(), raw, verification);
+    arrival.mark_released();
+    if !arrival.is_command() {
+        return Ok(Ok(arrival.with_dedup_rules(&source.config)));
     }
+
+    let map = headers::decode_map(&refusal.headers);
+    let target = refusal.target.replacen(
+        &format!("/in/{}", refusal.source),
+        &format!("/in/{}", source.name),
+        1,
+    );
+    let parse = || {
+        command::parse(
+            &source,
+            source.caller(secret),
+            &target,
+            (&received, &map),
+            &arrival.body,
+        )
+    };
+    let parsed = hookgate_base::unpack::run_blocking_if(unpacked.is_some(), parse);
+    Ok(match parsed {
+        Ok(command) => Ok(arrival.into_command(&command)),
+        Err(problem) => Err(Released::Refused(command::problem_label(&problem))),
+    })
+}
+
+/// Gives the events without an id the receipt keys that all identical released requests share.
+fn use_keys_of_identical_requests(arrival: &mut Arrival) {
+    if let Some(content) = arrival.retry_content() {
+        arrival.use_keys_of(released_id(content));
+    }
+}
+
+/// Like [`record`], but leaves a request without an id in the quarantine if an identical one has been recorded.
+async fn record_once(
+    ingest: &Ingest,
+    mut arrival: Arrival,
+    finder: &mut DuplicateFinder,
+    keys: &DataKeys,
+) -> Result<Released, NotDurable> {
+    let Some(content) = arrival.retry_content() else {
+        return record(ingest, arrival).await;
+    };
+
+    use_keys_of_identical_requests(&mut arrival);
+    let is_duplicate = query(&ingest.writer.pool, async |conn| {
+        finder.is_duplicate(conn, keys, &arrival).await
+    });
+    if is_duplicate.await.map_err(|_| NotDurable::Failed)? {
+        return Ok(Released::Refused(DUPLICATE));
+    }
+
+    match record(ingest, arrival).await? {
+        // An identical request was released at the same time.
+        Released::Recorded(Recorded {
+            status: Status::Duplicate | Status::Requeued,
+            ..
+        }) => Ok(Released::Refused(DUPLICATE)),
+        released => {
+            let unacknowledged = &ingest.writer.unacknowledged;
+            unacknowledged.expect_retry_of_released(content);
+            Ok(released)
+        }
+    }
+}
+
+async fn record(ingest: &Ingest, arrival: Arrival) -> Result<Released, NotDurable> {
+    let memory = ingest
+        .limits
+        .reserve_for(&arrival.body)
+        .map_err(|_| NotDurable::Busy)?;
+    let is_command = arrival.is_command();
+
+    let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
+    // Not through the intake log: the quarantine keeps the request meanwhile, and the log does not store that a
+    // request was released.
+    let recorded = ingest
+        .intake
+        .record_directly(Box::new(arrival), memory)
+        .await;
+    spans.recorded(&recorded);
+    let recorded = recorded?;
+
+    // A command is a request to a source with `provider = "api"`. If it reuses an idempotency key with a different
+    // body, no delivery is stored. Report it as refused, so that it stays in the quarantine.
+    if is_command && recorded.status == Status::Conflict {
+        return Ok(Released::Refused(command::problem_label(
+            &Problem::KeyReused,
+        )));
+    }
+    Ok(Released::Recorded(recorded))
 }
 
 /// Releases refused requests in the order of `ids`. Stops early when [`TIME_LIMIT`] has elapsed or recording fails, and
@@ -273,6 +330,7 @@ pub async fn release(
     pool: &PgPool,
     keys: &DataKeys,
     ids: &[Uuid],
+    known_duplicates: KnownDuplicates,
     (actor, selection): (&str, &Value),
 ) -> sqlx::Result<Vec<(Uuid, Released)>> {
     let mut unfinished = selection.clone();
@@ -286,6 +344,7 @@ pub async fn release(
     let begun = Instant::now();
     let mut results = Vec::with_capacity(ids.len());
     let mut ensured = None;
+    let mut finder = DuplicateFinder::default();
     for id in ids {
         let refusal = store::load(&mut *single(pool).await?, keys, *id).await?;
 
@@ -297,7 +356,8 @@ pub async fn release(
             partition_creation::ensure_day(pool, day).await?;
         }
 
-        match receiving.release(refusal).await {
+        let releasing = receiving.release(refusal, known_duplicates, &mut finder, keys);
+        match releasing.await {
             Ok(released) => results.push((*id, released)),
             Err(_) if results.is_empty() => return Err(sqlx::Error::PoolTimedOut),
             Err(_) => break,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hookgate_base::hops;
+use hookgate_store::sql::requests::refusals;
 use tokio::time::Instant;
 
 use crate::arrival::{Arrival, RawRequest, Verification};
@@ -51,17 +52,16 @@ impl Ingest {
 
         let is_slack_modal = slack_modal::is_submission(&verification);
         let mut arrival = Box::new(
-            self.build_arrival(request, body, verification)
+            self.build_arrival(request, body.clone(), verification)
                 .with_dedup_rules(source),
         );
 
-        // If the events have no id, remember the request until it is acknowledged, so that a retry can be recognised. If
-        // the provider never retries, an identical request is always another event.
-        let open_request = if source.provider.resends_automatically {
-            self.writer.unacknowledged.track(&mut arrival)
-        } else {
-            None
-        };
+        // If the events have no id, remember the request until it is acknowledged, so that a retry can be recognised.
+        let open_request = self.writer.unacknowledged.track(&mut arrival);
+        let body_of_retry = open_request
+            .as_ref()
+            .is_some_and(|open_request| open_request.is_retry_of_released())
+            .then_some(body);
 
         let mut spans = Spans::begin(self.tracer.as_ref(), &arrival, Some(request.started));
         let recorded = self.intake.record_or_spool(arrival, memory).await;
@@ -72,6 +72,11 @@ impl Ingest {
         };
         if recorded.status == Status::SpooledUnacknowledged {
             return Handled::new(response::retry_later(), recorded.status.as_str());
+        }
+
+        // The request did not run, but may be a separate event, so an operator decides.
+        if let Some(body) = body_of_retry {
+            self.quarantine_request(request, &body, refusals::DUPLICATE);
         }
 
         let response = if is_slack_modal && !source.has_custom_reply {

@@ -6,4 +6,5 @@ pub mod commands;
 pub(crate) mod copies;
 pub(crate) mod intake;
 pub mod pairing;
+pub(crate) mod released;
 pub mod secret_uses;

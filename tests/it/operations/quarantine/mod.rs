@@ -4,6 +4,7 @@ mod authentic;
 mod limits;
 mod listen_and_tail;
 mod release;
+mod retried;
 
 use hookgate::Running;
 use http::StatusCode;

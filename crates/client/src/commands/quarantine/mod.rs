@@ -51,8 +51,8 @@ enum Command {
     Release(Release),
     /// Stop reporting the requests that a source has rejected so far
     #[command(
-        after_help = "The requests stay in quarantine, and can still be released. Those that have proved to be \
-                      authentic are reported until you release them."
+        after_help = "The requests stay in quarantine, and can still be released. Webhooks that went to a wrong \
+                      path are reported until you release them."
     )]
     Dismiss {
         /// The source or endpoint, or a template for all of its endpoints

@@ -19,6 +19,15 @@ use crate::sql::sql;
 pub const WRONG_PATH: &str = "wrong_path";
 /// The reason of a request that a corrected secret verifies, but that is too old to be released without an operator.
 pub const SECRET_CORRECTED: &str = "secret_corrected";
+/// Like [`SECRET_CORRECTED`], for a request to an `api` source.
+pub const COMMAND: &str = "command";
+/// Like [`SECRET_CORRECTED`], for a slash command, click or form submission.
+pub const INTERACTION: &str = "interaction";
+/// The reason of a request without an id that did not run, because an identical one did.
+pub const DUPLICATE: &str = "duplicate";
+/// The reasons of authentic requests that are reported until an operator releases or dismisses them, in the order in
+/// which they are reported.
+pub const AWAITING_OPERATOR: [&str; 4] = [SECRET_CORRECTED, COMMAND, INTERACTION, DUPLICATE];
 /// The reasons that another secret may end.
 const SECRET_REASONS: [&str; 2] = ["no_secret", "signature_mismatch"];
 
@@ -127,13 +136,14 @@ pub async fn purge(
                         where d.received_at < clock_timestamp() - make_interval(secs =>
                                 case s.retention when 'short' then $1 when 'long' then $3 else $2 end)
                           and not {}
-                          and (select reason from hookgate.refusals where id = d.id) not in ('{WRONG_PATH}', '{SECRET_CORRECTED}')
+                          and (select reason from hookgate.refusals where id = d.id) <> all($5::text[] || '{WRONG_PATH}'::text)
                         limit $4)",
         RequestKind::Refusal.is_held()
     );
     let [short, standard, long] =
         [retention.short, retention.standard, retention.long].map(|age| age.as_secs_f64());
     sql!(AssertSqlSafe(query), short, standard, long, limit)
+        .bind(AWAITING_OPERATOR.as_slice())
         .affected(conn)
         .await
 }
@@ -246,16 +256,22 @@ pub async fn with_wrong_secret(conn: &mut PgConnection) -> sqlx::Result<Vec<(Str
 #[derive(Debug, FromRow)]
 pub struct AuthenticRequests {
     pub source: String,
+    pub reason: String,
     pub requests: i64,
     /// The path of the newest, if it was wrong.
     pub wrong_path: Option<String>,
 }
 
-/// Counts the requests with the reasons [`WRONG_PATH`] and [`SECRET_CORRECTED`], each separately.
+/// Counts each source's requests with the reason [`WRONG_PATH`], and those with the first of [`AWAITING_OPERATOR`] that
+/// it has.
 pub async fn authentic(conn: &mut PgConnection) -> sqlx::Result<Vec<AuthenticRequests>> {
     let query = "\
-         select (select name from hookgate.sources where id = r.source) as source, count(*) as requests,
+         select distinct on (s.name, r.reason = $1) s.name as source, r.reason, count(*) as requests,
                 (array_agg(r.wrong_path order by r.id desc))[1] as wrong_path
-           from hookgate.refusals r where r.reason in ($1, $2) group by r.source, r.reason order by 1";
-    sql!(query, WRONG_PATH, SECRET_CORRECTED).all(conn).await
+           from hookgate.refusals r join hookgate.sources s on s.id = r.source
+          where r.reason = $1 or r.reason = any($2)
+          group by s.name, r.reason order by s.name, r.reason = $1, array_position($2, r.reason)";
+    sql!(query, WRONG_PATH, AWAITING_OPERATOR.as_slice())
+        .all(conn)
+        .await
 }
