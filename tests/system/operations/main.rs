@@ -256,8 +256,8 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
     ),
 ];
 
-/// The histories share one server with 200 connections, which is too few for all of them at once.
-const WRITTEN_AT_ONCE: usize = 8;
+/// Each history's gateways poll all the time, so more histories at once would overload a slow machine.
+const WRITTEN_AT_ONCE: usize = 4;
 
 /// Runs every third of the written histories, from this one on. A history spends much of its time waiting for timeouts and for
 /// background tasks, so several run at once, however few threads the test harness has.
