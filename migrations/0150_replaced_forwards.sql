@@ -11,5 +11,5 @@ alter table hookgate.selection_gaps add column removed_secret_until timestamptz;
 
 alter table hookgate.missed_jobs add column reason text;
 
--- The forwards that send this one's events to its destination since `replaced_at`, the newest last.
+-- The forwards that send this one's events in its place, the newest last. It gets none since `replaced_at`.
 alter table hookgate.handlers add column replaced_by integer[] not null default '{}', add column replaced_at timestamptz;

@@ -177,7 +177,7 @@ impl Reload {
         }
         for (kind, name) in &prepared.changes.removed {
             if let Some(warning) = left_behind(*kind, name)
-                && !self.is_renamed(name).await
+                && !self.has_successor(name).await
             {
                 warnings.push(warning);
             }
@@ -398,14 +398,16 @@ impl Reload {
 }
 
 impl Reload {
-    /// Whether the database no longer has a handler of this name.
-    async fn is_renamed(&self, handler: &str) -> bool {
-        let known = hookgate_store::database::query(&self.process.pools.operator, async |conn| {
-            hookgate_store::sql::config::registry::known(conn, handler, "").await
+    /// Whether this handler has been renamed or replaced.
+    async fn has_successor(&self, handler: &str) -> bool {
+        let stored = hookgate_store::database::query(&self.process.pools.operator, async |conn| {
+            configuration::handlers(conn).await
         });
-        with_timeout(TIME_LIMIT, known)
-            .await
-            .is_ok_and(|(exists, _)| !exists)
+        with_timeout(TIME_LIMIT, stored).await.is_ok_and(|stored| {
+            stored
+                .get(handler)
+                .is_none_or(|it| it.replaced_by.is_some())
+        })
     }
 }
 

@@ -26,7 +26,7 @@ mod proxies;
 mod reductions;
 pub mod removed_sources;
 mod renamed_handlers;
-mod replaced_forwards;
+pub mod replaced_forwards;
 pub mod report;
 mod revert;
 mod revisions;
@@ -152,10 +152,10 @@ async fn apply(
     table_coverage::update(tx, file, &handlers).await?;
     let before = handler_identity::all(tx).await?;
     registry::declare_on(tx, &sources, &handlers, file.release, &file.sources).await?;
-    replaced_forwards::record(tx, file, &before, &handlers, ignores_releases).await?;
     first_handlers::note_removed_secrets(tx, &file.sources_with_secrets, &file.secret_usage_ids)
         .await?;
     renamed_handlers::remember(tx, file, &handlers).await?;
+    replaced_forwards::record(tx, file, &before, &handlers, ignores_releases).await?;
     filters::open_gaps_after_restore(tx).await?;
 
     if has_sources {

@@ -1,22 +1,23 @@
 //! Recognises that a file has replaced a forward by others, as in a split, a merge, or the rollback of either.
 //!
 //! A handler that a file lacks usually keeps getting jobs, because another process may run it. If those were for events
-//! that a new forward sends to the same destination, they would repeat these events when the old forward returns.
+//! that a new forward sends in its place, they would repeat these events when the old forward returns.
 
 use hookgate_base::condition::Pattern;
 use hookgate_config::sources_of;
+use hookgate_store::database::{begin, query};
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::config::handler_identity::Identity;
 use hookgate_store::sql::config::registry::{self, HandlerRow};
 use hookgate_store::sql::config::replacements;
 use serde_json::json;
-use sqlx::PgConnection;
+use sqlx::{PgConnection, PgPool};
 
 use crate::FileSettings;
 
 /// Records the forwards that `activated` replace. `before` are the stored handlers as they were before these.
 ///
-/// The caller has locked the registry, and has stored `activated`.
+/// The caller has locked the registry, and has stored `activated` with their destinations.
 pub(super) async fn record(
     tx: &mut PgConnection,
     file: &FileSettings,
@@ -36,28 +37,39 @@ pub(super) async fn record(
         return Ok(());
     }
 
-    for &(old, new) in &pairs {
-        audit(
-            tx,
-            "maintenance",
-            "handler.replace",
-            old,
-            &json!({ "by": new }),
-        )
-        .await?;
+    let (old, new): (Vec<&str>, Vec<&str>) = pairs.into_iter().unzip();
+    replacements::record(tx, &old, &new, file.release).await?;
+    complete(tx).await
+}
+
+/// Completes the replacements that have waited for the old forward's workers to stop.
+///
+/// Transaction: the replacements, their audit records and the registry's generation commit together.
+pub async fn complete_pending(pool: &PgPool) -> sqlx::Result<()> {
+    if !query(pool, async |conn| replacements::any_due(conn).await).await? {
+        return Ok(());
+    }
+    let mut tx = begin(pool).await?;
+    registry::lock(&mut tx).await?;
+    complete(&mut tx).await?;
+    tx.commit().await
+}
+
+async fn complete(tx: &mut PgConnection) -> sqlx::Result<()> {
+    for (old, new) in replacements::complete(tx).await? {
+        let detail = json!({ "by": new });
+        audit(tx, "maintenance", "handler.replace", &old, &detail).await?;
         tracing::info!(
             old,
             new,
             "handler.replaced: it gets no new events, and its queued jobs are handed over"
         );
     }
-    let (old, new): (Vec<&str>, Vec<&str>) = pairs.into_iter().unzip();
-    replacements::record(tx, &old, &new, file.release).await?;
     registry::increment_generation(tx).await
 }
 
-/// Pairs each stored forward that the file lacks with each new or changed one that has its destination and some of its
-/// events. An unchanged forward has run beside it, so it does other work. Handlers above `highest_release` don't change.
+/// Pairs each stored forward that the file lacks with each new or changed one that has some of its events.
+/// An unchanged forward has run beside it, so it does other work. Handlers above `highest_release` don't change.
 fn find<'a>(
     stored: &'a [Identity],
     in_file: &[HandlerRow],
@@ -87,9 +99,7 @@ fn find<'a>(
     for old in removed {
         let successors = activated
             .iter()
-            .filter(|new| {
-                destination(&new.name) == old.destination.as_deref() && shares_events(old, new)
-            })
+            .filter(|new| destination(&new.name).is_some() && shares_events(old, new))
             .filter(is_changed);
         pairs.extend(successors.map(|new| (old.name.as_str(), new.name.as_str())));
     }
@@ -118,8 +128,8 @@ mod tests {
     use super::*;
     use crate::renamed_handlers::tests::{DESTINATION, forward, stored};
 
-    fn replaced(before: &[Identity], in_file: &[HandlerRow], destination: &'static str) -> String {
-        let pairs = find(before, in_file, in_file, 0, |_| Some(destination));
+    fn replaced(before: &[Identity], in_file: &[HandlerRow]) -> String {
+        let pairs = find(before, in_file, in_file, 0, |_| Some(DESTINATION));
         let pairs: Vec<_> = pairs
             .iter()
             .map(|(old, new)| format!("{old} by {new}"))
@@ -128,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forward_is_replaced_only_by_changed_ones_that_send_its_events_to_its_destination() {
+    fn a_forward_is_replaced_only_by_changed_ones_that_send_some_of_its_events() {
         let whole = stored("all", "*");
         let (push, issues) = (stored("push", "push"), stored("issues", "issues"));
         let split = [forward("push", "push"), forward("issues", "issues")];
@@ -161,12 +171,7 @@ mod tests {
             (vec![issues], &split[..1], ""),
             (vec![is_newer], &split[..], ""),
         ] {
-            assert_eq!(
-                replaced(&before, in_file, DESTINATION),
-                expected,
-                "{before:?}"
-            );
+            assert_eq!(replaced(&before, in_file), expected, "{before:?}");
         }
-        assert_eq!(replaced(&[whole], &split, "elsewhere"), "");
     }
 }

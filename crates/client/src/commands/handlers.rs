@@ -253,7 +253,7 @@ fn moved(done: &Handover) -> String {
     if done.left > 0 {
         line += &format!(
             " {} stay: {to} does not subscribe to their events, their payload is gone, nobody approved them, or they may have had an \
-             effect that {to} would repeat. `hookgate handlers retire {from}` cancels them.",
+             effect that {to} would repeat.",
             done.left
         );
     }

@@ -75,7 +75,7 @@ fn advice_to_move(
     if *is_replaced {
         let commands = commands.join(" and ");
         format!(
-            "This forward was replaced, and these jobs have been attempted or are outdated, or no forward takes them. Move them with {commands}"
+            "This forward was replaced, and these jobs may have had an effect, are outdated, or were meant for another destination. Move them with {commands}"
         )
     } else {
         let commands = commands.join(" or ");

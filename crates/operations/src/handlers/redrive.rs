@@ -4,6 +4,7 @@
 //! received the event. One transaction ends the old job and creates the new job.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Range;
 
 use chrono::Utc;
 use hookgate_api::ApiError;
@@ -88,7 +89,9 @@ pub(crate) async fn redrive(
         actor,
         is_automatic: false,
     };
-    redrive.run(pool, &subscriptions, below, &mut done).await?;
+    redrive
+        .run(pool, &subscriptions, Uuid::nil()..below, &mut done)
+        .await?;
     Ok(done)
 }
 
@@ -192,21 +195,24 @@ struct Move<'a> {
 }
 
 impl Redrive<'_> {
-    /// Moves the jobs of these subscriptions for the deliveries with an id less than `below`, and adds the counts to `done`.
+    /// Moves the jobs of these subscriptions for this range of delivery ids, and adds the counts to `done`.
     pub(super) async fn run(
         &self,
         pool: &PgPool,
         subscriptions: &[i32],
-        below: Uuid,
+        ids: Range<Uuid>,
         done: &mut Handover,
     ) -> sqlx::Result<()> {
-        let mut after = MIN_JOB_KEY;
+        let mut after = JobKey {
+            delivery: ids.start,
+            ..MIN_JOB_KEY
+        };
         // Only batches that moved a job count. Every call starts again at the first job, so the same unmovable jobs could
         // otherwise use up the limit each time.
         let mut batches = 0;
         while batches < MAX_BATCHES_PER_CALL {
             let mut picked = pick(pool, subscriptions, after, REDRIVE_BATCH_SIZE).await?;
-            picked.retain(|job| job.delivery < below);
+            picked.retain(|job| job.delivery < ids.end);
             let Some(last) = picked.last() else {
                 return Ok(());
             };
@@ -279,15 +285,15 @@ impl Redrive<'_> {
         lanes::lock(&mut *tx, &events, &wanted).await?;
 
         let mut moves = self.without_effects(&mut *tx, &ids, moves).await?;
-        if self.is_automatic {
-            moves = without_doubts(&mut *tx, self.keys, &deliveries, moves).await?;
-        }
-        let ended = self.end(&mut *tx, &moves).await?;
         let subscriptions: Vec<i32> = new.iter().map(|subscription| subscription.id).collect();
         let covered = store::already_covered(&mut *tx, &ids, &subscriptions)
             .await?
             .into_iter()
             .collect();
+        if self.is_automatic {
+            moves = without_doubts(&mut *tx, self.keys, &deliveries, &covered, moves).await?;
+        }
+        let ended = self.end(&mut *tx, &moves).await?;
 
         let jobs = merged(
             moves.iter().filter(|m| ended.contains(&m.job.key())),
@@ -437,6 +443,7 @@ async fn without_doubts<'m>(
     tx: &mut PgConnection,
     keys: &DataKeys,
     deliveries: &HashMap<Uuid, Locked>,
+    covered: &HashSet<(Uuid, i32, i32)>,
     moves: Vec<Move<'m>>,
 ) -> sqlx::Result<Vec<Move<'m>>> {
     let jobs: Vec<JobKey> = moves.iter().map(|m| m.job.key()).collect();
@@ -454,6 +461,10 @@ async fn without_doubts<'m>(
         };
         let age = (Utc::now() - received_at).to_std().unwrap_or_default();
         let mut late = LateEvent {
+            is_duplicate: candidate
+                .new_jobs
+                .iter()
+                .all(|job| covered.contains(&(job.delivery, job.event, job.subscription))),
             was_attempted: !untried.contains(&candidate.job.key()),
             is_overtaken: candidate
                 .new_jobs
@@ -468,7 +479,8 @@ async fn without_doubts<'m>(
             late.kind = EventKind::Interaction;
         }
 
-        if decide(&late) == Decision::Run {
+        // Moving a duplicate only ends the old job.
+        if !matches!(decide(&late), Decision::Ask(_)) {
             kept.push(candidate);
         }
     }

@@ -29,7 +29,8 @@ pub(crate) async fn handlers(
          select h.name, h.kind, h.sources as \"from\", h.patterns as events, h.ordering as \"order\",
                 coalesce(h.routing -> 'when', '[]') as \"when\",
                 coalesce(h.routing -> 'respond' = 'true', false) as respond, h.release,
-                h.retired_at, array(select name from hookgate.handlers where id = any(h.replaced_by) order by name) as replaced_by,
+                h.retired_at, array(select name from hookgate.handlers
+                                     where id = any(h.replaced_by) and h.replaced_at is not null order by name) as replaced_by,
                 coalesce(u.sources, '{{}}') as sources, coalesce(u.paused, '{{}}') as paused,
                 h.paused_at, {paused_until} as paused_until, h.paused_by, h.paused_reason,
                 case when h.id in (select id from lost)

@@ -78,6 +78,47 @@ async fn a_split_hands_over_the_jobs_that_its_destination_has_not_seen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_split_hands_over_the_jobs_that_its_destination_has_refused() {
+    let (database, mut destination) = (database().await, Destination::answering(&[401]).await);
+    let pool = database.pool().await;
+    let whole = file(&[("app", "*")], &destination).replace("attempts = 1", "retry = ['1h']");
+    let split = file(&[("push", "push"), ("issues", "issues")], &destination);
+    let gateway = GatewayProcess::start(&database, &whole);
+    gateway.send("shop", "refused", "push").await;
+    assert_eq!(next(&mut destination).await, "refused");
+    eventually("it has failed", 1, async || count(&pool, "attempts").await).await;
+
+    deploy(&gateway, &split);
+    assert_eq!(next(&mut destination).await, "refused");
+    eventually("no job is left", 0, async || count(&pool, "jobs").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forward_that_returns_does_not_repeat_what_another_destination_got_in_its_place() {
+    let (database, mut first) = (database().await, Destination::answering(&[]).await);
+    let (pool, mut second) = (database.pool().await, Destination::answering(&[]).await);
+    let (old, new) = (
+        file(&[("old", "*")], &first),
+        file(&[("new", "*")], &second),
+    );
+    let gateway = GatewayProcess::start(&database, &old);
+    deploy(&gateway, &new);
+    gateway.send("shop", "moved", "push").await;
+    assert_eq!(next(&mut second).await, "moved");
+    wait_for_gap_scans(&pool).await;
+    eventually("no job is left", 0, async || count(&pool, "jobs").await).await;
+    gateway.send("shop", "in doubt", "push").await;
+    assert_eq!(next(&mut second).await, "in doubt");
+
+    deploy(&gateway, &old);
+    wait_for_gap_scans(&pool).await;
+    let plan = gateway.json("handlers catch-up old --plan");
+    assert_eq!(plan["reasons"][0]["reason"], "other_handler");
+    gateway.send("shop", "after the rollback", "push").await;
+    assert_eq!(next(&mut first).await, "after the rollback");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_deploy_that_is_repeated_after_a_rollback_needs_no_command() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;

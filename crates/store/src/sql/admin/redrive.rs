@@ -153,16 +153,17 @@ pub async fn lock_jobs(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Result
     sql!(query).bind_jobs(jobs).run(conn).await
 }
 
-/// Returns those of these jobs that are queued and have never been attempted, nor wait for a job that has been or in a
-/// stopped lane. Replays are left out. Moving a job away counts as an attempt, so that is subtracted.
+/// Returns those of a forward's jobs that are queued and can't have had an effect, nor wait for a job that may have or in
+/// a stopped lane. Replays are left out. An attempt without a record may have sent its request.
 pub async fn untried(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Result<Vec<JobKey>> {
+    let may_have_acted = may_have_acted();
     let is_untried = |job: &str| {
         format!(
-            "{job}.run = 0 and {job}.attempt <= (
-                 select count(*) from hookgate.attempts a
+            "{job}.run = 0 and (
+                 select count(*) >= {job}.attempt and bool_or(a.outcome = 'ok' or {may_have_acted}) is not true
+                   from hookgate.attempts a, (select 'forward' as kind) h
                   where (a.retention, a.delivery, a.event, a.subscription, a.run)
-                        = ({job}.retention, {job}.delivery, {job}.event, {job}.subscription, 0)
-                    and a.outcome = 'cancelled' and a.worker is null)"
+                        = ({job}.retention, {job}.delivery, {job}.event, {job}.subscription, 0))"
         )
     };
     let query = format!(

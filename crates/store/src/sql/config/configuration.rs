@@ -217,7 +217,8 @@ pub async fn handlers(conn: &mut PgConnection) -> sqlx::Result<BTreeMap<String, 
     let query = "\
          select h.name, h.former_names, h.kind, h.sources, h.patterns, h.ordering, h.routing, h.release,
                 h.retired_at is not null as is_retired,
-                (select name from hookgate.handlers where id = h.replaced_by[cardinality(h.replaced_by)]) as replaced_by,
+                (select name from hookgate.handlers
+                  where id = h.replaced_by[cardinality(h.replaced_by)] and h.replaced_at is not null) as replaced_by,
                 (select digest from hookgate.setting_digests d where d.kind = 'handler' and d.name = h.name)
            from hookgate.handlers h";
     let rows: Vec<StoredHandler> = sql!(query).all(conn).await?;

@@ -95,7 +95,7 @@ pub(crate) async fn upsert_handlers(
             and ((h.kind, h.sources, h.patterns, h.ordering, h.release, h.routing)
                  is distinct from (excluded.kind, excluded.sources, excluded.patterns, excluded.ordering,
                                    excluded.release, excluded.routing)
-                 or h.retired_at is not null or h.replaced_at is not null)";
+                 or h.retired_at is not null or h.replaced_by <> '{}')";
     let statement = sql!(query, release)
         .bind_column(handlers, |handler| handler.name.as_str())
         .bind_column(handlers, |handler| handler.kind)
